@@ -1,0 +1,51 @@
+"""Tells local paths from URIs, so that `s3a://bucket/x` never becomes the local directory `./s3a:/bucket/x`."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from urllib.parse import unquote
+
+from sardonyx.errors import SettingsError
+
+__all__ = ["local_path", "uri_scheme"]
+
+# One slash is enough, because `pathlib` collapses two. One letter is a Windows drive.
+_SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:/|$)")
+_LOCAL_FILE = re.compile(r"file:(?://(?:localhost)?|(?!//))(/.*)", re.IGNORECASE | re.DOTALL)
+
+
+def uri_scheme(value: str | os.PathLike[str]) -> str | None:
+    """The scheme of a URI in lower case, or `None` for a path.
+
+    >>> uri_scheme("s3a://bucket/x"), uri_scheme(Path("s3a://bucket/x")), uri_scheme("runs/10:30")
+    ('s3a', 's3a', None)
+    """
+    found = _SCHEME.match(os.fspath(value))
+    return found[1].lower() if found else None
+
+
+def local_path(value: str | os.PathLike[str], what: str) -> Path:
+    """`value`, a path or a `file:` URI, as a path. Does not touch the file system; thread-safe.
+
+    Args:
+        value: What the user gave. Pass it before resolving it or joining it to a directory, which hides a scheme.
+        what: The setting, flag or argument, as the error message should name it.
+
+    Raises:
+        SettingsError: `value` is any other URI, or a `file:` URI of another host.
+
+    >>> local_path("file:///data/my%20index", "--index").as_posix()
+    '/data/my index'
+    """
+    text = os.fspath(value)
+    if uri_scheme(text) is None:
+        return Path(text)
+    if local := _LOCAL_FILE.fullmatch(text):
+        return Path(unquote(local[1]))
+    shown = re.sub(r"(:/+)[^/]*:[^/]*@", r"\1***@", text, count=1).partition("?")[0]
+    raise SettingsError(
+        f"{what} must be a local path, but {shown!r} is a URI: give a path on a local or mounted file system "
+        "(an absolute one, if a directory really has such a name)"
+    )
