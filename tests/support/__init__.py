@@ -1,0 +1,1 @@
+"""What tests share: guards, oracles, generators and servers."""
