@@ -19,9 +19,9 @@ from benchmarks.peers.join_loop import JoinLoop
 from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.mokaccino_percolator import MokaccinoPercolator
 from benchmarks.peers.saxon_transformations import SaxonTransformations
-from benchmarks.workloads import Workload, load
 from sardonyx import Broker
 from sardonyx.relational.joins.reference import JoinReference
+from sardonyx.workloads import Workload, load
 
 __all__ = ["run"]
 

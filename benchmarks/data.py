@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks.workloads import QueryShape, load, queries
+from sardonyx.workloads import QueryShape, load, queries
 
 __all__ = [
     "alerts",

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple, Protocol
 import pyarrow as pa
 
 from benchmarks.peers.join_witnesses import Witnesses
-from benchmarks.workloads import load
 from sardonyx import Broker, BrokerSettings, _core
 from sardonyx.relational.joins.reference import JoinQuery, Match
 from sardonyx.settings import JoinSettings
+from sardonyx.workloads import load
 
 __all__ = [
     "Counted",

@@ -8,7 +8,7 @@ from benchmarks.data import alerts, nitf_documents
 from benchmarks.measure import Figure, median_ms
 from benchmarks.peers.parsers import PARSERS
 from benchmarks.population import bare_parse_ms
-from benchmarks.workloads import load
+from sardonyx.workloads import load
 
 __all__ = ["run"]
 

@@ -11,11 +11,10 @@ from typing import Any, Literal
 
 import pyarrow as pa
 
-from benchmarks import workloads
-from benchmarks.workloads import load
-from sardonyx import _core
+from sardonyx import _core, workloads
 from sardonyx.schema import read_schema
 from sardonyx.settings import StrategyName
+from sardonyx.workloads import load
 
 __all__ = ["Measured", "Transformations", "build", "draw", "measure", "transformation_table"]
 

@@ -11,8 +11,8 @@ import pyarrow as pa
 
 from benchmarks.data import nitf_documents, table, two_predicate_queries
 from benchmarks.measure import Figure, median_ms, resident_bytes
-from benchmarks.workloads import load
 from sardonyx import Broker
+from sardonyx.workloads import load
 
 __all__ = ["run"]
 

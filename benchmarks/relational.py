@@ -20,10 +20,10 @@ from tests.sql import postgresql
 
 from benchmarks.measure import Figure
 from benchmarks.peers.sql_plans import PLANS, SqlPlans
-from benchmarks.workloads import load
 from sardonyx import Broker
 from sardonyx.relational import Matcher, install
 from sardonyx.store import Store
+from sardonyx.workloads import load
 
 __all__ = ["plans", "run"]
 

@@ -17,9 +17,9 @@ import pyarrow.parquet as pq
 from benchmarks.data import alerts, distinct_paths, nitf_documents, table
 from benchmarks.measure import Figure, median_ms
 from benchmarks.plans import transformation_table
-from benchmarks.workloads import load
 from sardonyx import Broker
 from sardonyx.subscriptions import open_broker
+from sardonyx.workloads import load
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

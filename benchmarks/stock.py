@@ -9,8 +9,8 @@ import pyarrow as pa
 
 from benchmarks.measure import Figure, in_turns_ms, median_ratio
 from benchmarks.peers.mokaccino_percolator import MokaccinoPercolator
-from benchmarks.workloads import Workload, load
 from sardonyx import Broker
+from sardonyx.workloads import Workload, load
 
 __all__ = ["run"]
 

@@ -14,13 +14,12 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from benchmarks import workloads
 from benchmarks.data import table
 from benchmarks.measure import Figure, in_turns_ms, median_ms, median_ratio
 from benchmarks.population import bare_parse, time_population
-from benchmarks.workloads import load
-from sardonyx import Broker
+from sardonyx import Broker, workloads
 from sardonyx.settings import BrokerSettings, XPushSettings
+from sardonyx.workloads import load
 
 __all__ = ["run"]
 

@@ -14,11 +14,11 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from benchmarks.workloads import documents, load
-from benchmarks.workloads.draws import Draws
 from lxml import etree
 
 from sardonyx.profiles import Profile
+from sardonyx.workloads import documents, load
+from sardonyx.workloads.draws import Draws
 
 ROOT = Path(__file__).resolve().parents[1]
 NEWS = ROOT / "tests" / "generators" / "news.dtd"
@@ -42,7 +42,7 @@ PREVIOUS_VERSIONS = {
 def place() -> Path:
     """Where the generated folder is: a name for each state of what it is made from."""
     sources = [Path(__file__), NEWS]
-    for folder in (ROOT / "benchmarks" / "workloads", ROOT / "python" / "sardonyx" / "profiles"):
+    for folder in (ROOT / "python" / "sardonyx" / "workloads", ROOT / "python" / "sardonyx" / "profiles"):
         sources += sorted(path for path in folder.rglob("*") if path.suffix in (".py", ".yaml", ".dtd", ".xml"))
     digest = hashlib.sha256(b"\0".join(path.read_bytes() for path in sources)).hexdigest()
     return ROOT / ".cache" / f"test-data-{digest[:16]}"

@@ -8,9 +8,8 @@ from itertools import islice
 
 import pyarrow as pa
 import pytest
-from benchmarks import workloads
 
-from sardonyx import Broker
+from sardonyx import Broker, workloads
 from tests.shared_data import DATA
 
 YFILTER = DATA / "yfilter-1.0"

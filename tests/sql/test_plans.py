@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 import pytest
-from benchmarks.workloads import load
 
 from sardonyx.relational import StepReport
+from sardonyx.workloads import load
 from tests.sql.conftest import Open
 
 

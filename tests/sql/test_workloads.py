@@ -6,9 +6,9 @@ import json
 from typing import Any
 
 import pytest
-from benchmarks.workloads import load
 
 from sardonyx import Broker, BrokerSettings, Subscription
+from sardonyx.workloads import load
 from tests import corpus_cases
 from tests.conformance.test_yfilter import answers, documents, queries
 from tests.shared_data import CASES, needs_cases

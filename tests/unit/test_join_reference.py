@@ -11,7 +11,6 @@ import pyarrow as pa
 import pytest
 from benchmarks.peers.join_loop import JoinLoop
 from benchmarks.peers.join_witnesses import Witnesses
-from benchmarks.workloads import load
 
 from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.joins.session import JoinSession
@@ -20,6 +19,7 @@ from sardonyx.relational.joins.slices import Slices
 from sardonyx.relational.joins.statements import Sharing, conjunctive_query
 from sardonyx.relational.joins.templates import JoinGraph
 from sardonyx.settings import JoinSettings
+from sardonyx.workloads import load
 from tests.property.profiles import PAIRS, SEED
 
 SHARINGS: tuple[Sharing, ...] = ("none", "templates", "views")

@@ -9,11 +9,11 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
-from benchmarks.workloads import DocumentShape, FeedShape, JoinShape, TreeShape, documents, joins, load
-from benchmarks.workloads.files import write
 from lxml import etree
 
 from sardonyx.errors import SettingsError
+from sardonyx.workloads import DocumentShape, FeedShape, JoinShape, TreeShape, documents, joins, load
+from sardonyx.workloads.files import write
 
 JOIN_SETS = ["join-flat", "join-complex", "join-feeds"]
 FORM = re.compile(r"(\S+) (FOLLOWED BY|JOIN)\{(.+), (INF|\d+ s)\} (\S+)")

@@ -10,7 +10,12 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from benchmarks.workloads import (
+from lxml import etree
+
+from sardonyx import Broker
+from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.subscriptions import open_broker
+from sardonyx.workloads import (
     SETS,
     DocumentShape,
     QueryShape,
@@ -22,12 +27,7 @@ from benchmarks.workloads import (
     stock,
     transformations,
 )
-from benchmarks.workloads.files import DocumentsAs, SubscriptionsAs, write
-from lxml import etree
-
-from sardonyx import Broker
-from sardonyx.errors import MissingExtraError, SettingsError
-from sardonyx.subscriptions import open_broker
+from sardonyx.workloads.files import DocumentsAs, SubscriptionsAs, write
 from tests.shared_data import DATA, needs_data
 
 pytestmark = pytest.mark.slow
@@ -398,7 +398,7 @@ class TestSets:
     @pytest.mark.parametrize("name", [name for name in SETS if not name.startswith("nitf")])
     def test_the_same_seed_gives_the_same_bytes(self, name: str) -> None:
         code = (
-            "import hashlib; from benchmarks.workloads import load\n"
+            "import hashlib; from sardonyx.workloads import load\n"
             f"w = load({name!r}, documents=30, subscriptions=300, seed=5)\n"
             "print(hashlib.sha256(b'\\n'.join(w.documents) + '\\n'.join(w.subscriptions).encode()).hexdigest())"
         )

@@ -21,6 +21,7 @@ from sardonyx.cli.relational import relational
 from sardonyx.cli.route import route
 from sardonyx.cli.run import run
 from sardonyx.cli.serve import backup, restore, serve
+from sardonyx.cli.workload import workload
 
 __all__ = ["main"]
 
@@ -74,5 +75,5 @@ def main() -> None:
     """
 
 
-for command in (match, explain, check, index, run, relational, route, serve, backup, restore, demo):
+for command in (match, explain, check, index, run, relational, route, serve, backup, restore, workload, demo):
     main.add_command(command)

@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.shapes import DocumentShape
 from sardonyx.errors import SettingsError
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.shapes import DocumentShape
 
 __all__ = ["Values", "escaped"]
 

@@ -1,10 +1,9 @@
-"""`python -m benchmarks.workloads`: what it writes, other commands read."""
+"""`sardonyx workload`: what it writes, other commands read."""
 
 import json
 from pathlib import Path
 
 import pytest
-from benchmarks.workloads.__main__ import main as generate
 from click.testing import CliRunner, Result
 
 from sardonyx.cli import codes, main
@@ -15,7 +14,7 @@ def sardonyx(*arguments: str) -> Result:
 
 
 def workloads(*arguments: str) -> Result:
-    return CliRunner().invoke(generate, arguments, env={"COLUMNS": "200"})
+    return sardonyx("workload", *arguments)
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ class Draws:
     __slots__ = ("random",)
 
     def __init__(self, seed: int, purpose: str) -> None:
-        self.random = random.Random(f"{purpose} {seed}").random
+        self.random = random.Random(f"{purpose} {seed}").random  # noqa: S311  test data, not secrets
 
     def below(self, bound: int) -> int:
         """A number from 0 to `bound` - 1, all equally likely."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.shapes import DocumentShape
-from benchmarks.workloads.values import Values, escaped
 from sardonyx.dtd import Attribute, Element, Grammar, Particle
 from sardonyx.errors import SettingsError
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.shapes import DocumentShape
+from sardonyx.workloads.values import Values, escaped
 
 __all__ = ["generate"]
 

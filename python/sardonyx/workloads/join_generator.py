@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
 
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.query_generator import repeated
-from benchmarks.workloads.shapes import FeedShape, JoinShape, TreeShape
-from benchmarks.workloads.values import Values
 from sardonyx.errors import SettingsError
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.query_generator import repeated
+from sardonyx.workloads.shapes import FeedShape, JoinShape, TreeShape
+from sardonyx.workloads.values import Values
 
 __all__ = ["feed_items", "generate", "root_and_leaves", "trees"]
 
@@ -58,7 +58,7 @@ def trees(shape: TreeShape, draws: Draws) -> Iterator[bytes]:
 def feed_items(shape: FeedShape, values: Values, draws: Draws) -> Iterator[bytes]:
     """Items of feeds, without end, in the order of their time stamps. `values`: of titles and descriptions.
 
-    >>> from benchmarks.workloads.shapes import DocumentShape
+    >>> from sardonyx.workloads.shapes import DocumentShape
     >>> values = Values(DocumentShape(), {"title": ["News"], "description": ["More"]})
     >>> print(next(feed_items(FeedShape(), values, Draws(1, "example"))).decode())
     <item><link>http://channel183.example/1</link><channel>http://channel183.example/</channel><title>News</title>...

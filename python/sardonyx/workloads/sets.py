@@ -18,16 +18,19 @@ from typing import Any, Generic, TypeVar
 import pyarrow as pa
 import yaml
 
-from benchmarks.workloads import (
+from sardonyx.dtd import Grammar, read
+from sardonyx.errors import SettingsError
+from sardonyx.tabular import Defaults, SubscriptionBatch, from_table
+from sardonyx.workloads import (
     document_generator,
     join_generator,
     query_generator,
     stock,
     transformation_generator,
 )
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.samples import Samples
-from benchmarks.workloads.shapes import (
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.samples import Samples
+from sardonyx.workloads.shapes import (
     DocumentShape,
     FeedShape,
     JoinShape,
@@ -35,10 +38,7 @@ from benchmarks.workloads.shapes import (
     TransformationShape,
     TreeShape,
 )
-from benchmarks.workloads.values import Values
-from sardonyx.dtd import Grammar, read
-from sardonyx.errors import SettingsError
-from sardonyx.tabular import Defaults, SubscriptionBatch, from_table
+from sardonyx.workloads.values import Values
 
 __all__ = [
     "SETS",
@@ -192,7 +192,7 @@ def describe(name: str) -> SetDescription:
         return SetDescription("stock", about, source, queries={"ranges": {}})
     if name not in SETS:
         raise SettingsError(f"there is no set {name!r}; the sets are {', '.join(SETS)}; a DTD is a file NAME.dtd")
-    text = (files("benchmarks.workloads") / "data" / f"{name}.yaml").read_text(encoding="utf-8")
+    text = (files("sardonyx.workloads") / "data" / f"{name}.yaml").read_text(encoding="utf-8")
     said: dict[str, Any] = yaml.safe_load(text)
     said["dtds"] = tuple(said.get("dtds", ()))
     said["records"] = tuple(said.get("records", ()))
@@ -216,7 +216,7 @@ def _grammars(description: SetDescription, paths: list[Path], root: str | None) 
         )
     grammars = []
     for name in description.dtds:
-        with as_file(files("benchmarks.workloads") / "data" / name) as path:
+        with as_file(files("sardonyx.workloads") / "data" / name) as path:
             grammars.append(read(path, root))
     return grammars
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection
 
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.samples import Fact, Pool, is_number
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.samples import Fact, Pool, is_number
 
 __all__ = ["literal", "refuted", "satisfied"]
 

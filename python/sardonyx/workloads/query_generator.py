@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator, Sequence
 
-from benchmarks.workloads.comparisons import refuted, satisfied
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.samples import Fact, Node, Samples
-from benchmarks.workloads.shapes import PathShape, QueryShape
 from sardonyx.errors import SettingsError
+from sardonyx.workloads.comparisons import refuted, satisfied
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.samples import Fact, Node, Samples
+from sardonyx.workloads.shapes import PathShape, QueryShape
 
 __all__ = ["generate", "path_text", "repeated", "way"]
 

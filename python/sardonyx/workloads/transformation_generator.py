@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from benchmarks.workloads.comparisons import satisfied
-from benchmarks.workloads.draws import Draws
-from benchmarks.workloads.query_generator import path_text, repeated, way
-from benchmarks.workloads.samples import Node, Samples, is_number
-from benchmarks.workloads.shapes import TransformationShape
+from sardonyx.workloads.comparisons import satisfied
+from sardonyx.workloads.draws import Draws
+from sardonyx.workloads.query_generator import path_text, repeated, way
+from sardonyx.workloads.samples import Node, Samples, is_number
+from sardonyx.workloads.shapes import TransformationShape
 
 __all__ = ["generate"]
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from math import sqrt
 
-from benchmarks.workloads.draws import Draws
 from sardonyx.errors import SettingsError
+from sardonyx.workloads.draws import Draws
 
 __all__ = ["Market", "calibrate", "messages", "subscriptions"]
 
