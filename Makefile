@@ -1,10 +1,15 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help java browser images install demo wheel test quick soak lint types rust-test bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test quick soak newest lint types rust-test bench bench-full figures docs docs-check site clean
 
 VENV := .venv
 BIN := $(VENV)/bin
-PYTHON ?= python3.11
+# The first of these that is new enough.
+IS_NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
+PYTHON ?= $(shell for each in python3 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
+# Every install takes the locked versions, also the one that maturin starts.
+LOCKED := PIP_CONSTRAINT=constraints.txt PIP_QUIET=1
+PIP_INSTALL := $(LOCKED) $(BIN)/python -m pip install
 # Prerequisites are made in their order, also with --jobs: what is missing is told before the long build.
 .NOTPARALLEL:
 
@@ -15,43 +20,56 @@ RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildca
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/\1\t\2/' | expand -t 14
 
-$(VENV)/.created:
-	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --upgrade pip 'maturin>=1.9,<2'
+python: ## check for Python 3.11 or later
+	@$(PYTHON) $(IS_NEW_ENOUGH) || { echo "$(PYTHON) is missing or older than 3.11; install a newer one, or name it with PYTHON=..." >&2; exit 1; }
+
+$(VENV)/bin/python: | python
+	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV)/bin; exit 1; }
+
+$(VENV)/.created: constraints.txt | $(VENV)/bin/python
+	$(PIP_INSTALL) --upgrade pip 'maturin>=1.9,<2'
 	@touch $@
 
 # The core in the profile for everyday work: built in a fraction of the time of a release, and somewhat slower.
 # It is an editable install: Python files need no reinstall. Pip adds the extras, as maturin cannot follow one extra that names another.
 $(VENV)/.installed: $(VENV)/.created pyproject.toml $(RUST_SOURCES)
 	@echo 'Building the matching core, and installing Spark: 3 to 6 minutes the first time.'
-	PIP_QUIET=1 VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --profile quick
-	$(BIN)/python -m pip install --quiet 'sardonyx[spark,service]'
+	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile quick
+	$(PIP_INSTALL) 'sardonyx[spark,service]'
 	@touch $@
 
 # What tests and lints need besides. Sardonyx itself is there, so nothing is built again.
 $(VENV)/.developing: $(VENV)/.installed
-	$(BIN)/python -m pip install --quiet 'sardonyx[dev]'
+	$(PIP_INSTALL) 'sardonyx[dev]'
 	@touch $@
 
 # For figures the core is built as it is shipped.
 $(VENV)/.measuring: $(VENV)/.developing
-	PIP_QUIET=1 VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --release
-	$(BIN)/python -m pip install --quiet 'sardonyx[spark,bench]'
+	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --release
+	$(PIP_INSTALL) 'sardonyx[spark,bench]'
 	@touch $@
 
 install: $(VENV)/.developing ## create .venv, and install the package with all that developers need (incremental)
 
-java: ## check that there are a Java that Spark runs on and a Rust that builds the core
-	@command -v $(PYTHON) >/dev/null || { echo "$(PYTHON) is missing; install Python 3.11 or later, or say PYTHON=..." >&2; exit 1; }
+lock: $(VENV)/.created ## update constraints.txt after a change of pyproject.toml; UPGRADE=1 takes the newest versions
+	$(PIP_INSTALL) uv
+	$(BIN)/uv pip compile pyproject.toml --all-extras --group tools --universal --python-version 3.11 --no-annotate --quiet \
+		--custom-compile-command 'make lock' --output-file constraints.txt $(if $(UPGRADE),--upgrade)
+
+java: python ## check that there are a Java that Spark runs on and a Rust that builds the core
 	@$(PYTHON) python/sardonyx/cli/java.py
 	@command -v cargo >/dev/null || { echo 'cargo is missing; install Rust 1.88 or later (rustup.rs)' >&2; exit 1; }
 
-# Debian and Ubuntu have both as packages; elsewhere install Chromium or Chrome and its chromedriver yourself.
-browser: ## check that there is a Chromium for the tests of the console, and install it where apt-get can
-	@command -v chromedriver >/dev/null || { \
-		apt-get update -qq && \
-		DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium chromium-driver fonts-dejavu-core >/dev/null; \
-	} || echo "There is no Chromium with chromedriver: the tests of the console are skipped, and fail in continuous integration."
+# Installs system packages, but only as root on Debian or Ubuntu. Otherwise it says what to install.
+apt = { [ "$$(id -u)" = 0 ] && apt-get update -qq && \
+	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; } || \
+	echo "Install $(1): without, their tests are skipped, and fail in continuous integration."
+
+browser: ## check for Chromium, which the console tests need, and install it where apt-get can
+	@command -v chromedriver >/dev/null || $(call apt,chromium chromium-driver fonts-dejavu-core)
+
+pgbouncer: ## check for PgBouncer, which the connection pool tests need, and install it where apt-get can
+	@command -v pgbouncer >/dev/null || [ -x /usr/sbin/pgbouncer ] || $(call apt,pgbouncer)
 
 images: browser install ## take the pictures in docs/images/ again
 	SARDONYX_IMAGES=1 $(PYTEST) tests/console
@@ -68,16 +86,22 @@ wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on
 	dist/try/bin/sardonyx --version
 	rm -rf dist/try
 
-test: java browser install lint types rust-test ## everything: lint, types, Rust tests, all Python tests (half an hour the first time, a third of it building)
+test: java browser pgbouncer install lint types rust-test ## everything: lint, types, Rust tests, all Python tests (half an hour the first time, a third of it building)
 	$(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto --dist loadfile
 	$(PYTEST) -m 'not soak and (spark or alone)'
 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
 	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto --dist loadfile
 
-soak: install ## the long runs: drivers that are killed, millions of documents against the oracle, hostile documents (hours)
-	$(PYTEST) tests/routing tests/spark tests/sql tests/service -m soak
+soak: install wheel ## the long runs: drivers that are killed, millions of documents against the oracle, hostile documents (hours)
+	$(PYTEST) -m soak
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
+
+newest: ## `make test` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
+	rm -rf .venv-newest
+	$(MAKE) install VENV=.venv-newest LOCKED=PIP_QUIET=1
+	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
+	$(MAKE) test VENV=.venv-newest LOCKED=PIP_QUIET=1
 
 lint: install ## formatting and lints of Python and Rust
 	$(BIN)/ruff check
@@ -114,6 +138,6 @@ site: install ## build the documentation site, with search, into site/
 	@echo "To read it, with search: $(BIN)/python -m http.server --directory site"
 
 clean: ## remove everything that is built, .venv included
-	rm -rf $(VENV) target dist site .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) .venv-newest target dist site .cache .pytest_cache .mypy_cache .ruff_cache .hypothesis
 	rm -f python/sardonyx/_core*.so
 	find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +

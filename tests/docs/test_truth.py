@@ -3,10 +3,14 @@
 import importlib.util
 import re
 import subprocess
+import tomllib
+from itertools import chain
 from pathlib import Path
 from types import ModuleType
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 import sardonyx
 
@@ -59,6 +63,17 @@ def test_continuous_integration_runs_what_readme_says(repository: Path) -> None:
     assert "rm -rf .venv" in text
     assert text.rstrip().endswith("make test")
     assert "make test" in (repository / "README.md").read_text()
+
+
+def test_every_dependency_is_locked_within_its_range(repository: Path) -> None:
+    text = (repository / "constraints.txt").read_text()
+    assert "://" not in text
+    locked = re.findall(r"^([\w.-]+)==(\S+)", text, re.MULTILINE)
+    project = tomllib.loads((repository / "pyproject.toml").read_text())["project"]
+    for wanted in map(Requirement, chain(project["dependencies"], *project["optional-dependencies"].values())):
+        if wanted.name != "sardonyx":
+            versions = [version for name, version in locked if name == canonicalize_name(wanted.name)]
+            assert versions and all(version in wanted.specifier for version in versions), f"{wanted}: run `make lock`"
 
 
 def test_generated_pages_are_fresh(generate: ModuleType) -> None:
