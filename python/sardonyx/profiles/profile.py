@@ -163,7 +163,7 @@ class Profile(Settings, frozen=True):
 
     def samples(self) -> list[str]:
         """The names of its sample documents."""
-        return sorted(path.name for path in Path(self.folder, "samples").iterdir())
+        return sorted(path.name for path in Path(self.folder, "samples").glob("[!.]*") if path.is_file())
 
     def sample(self, name: str) -> bytes:
         """A sample document."""

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import shlex
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Annotated
+from urllib.parse import quote
 
 from fastapi import APIRouter, Form, Header, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response, StreamingResponse
@@ -16,6 +18,7 @@ from sardonyx.service import areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, lines
+from sardonyx.service.counting import NOTICES
 from sardonyx.service.queries import MANY
 from sardonyx.service.records import StoredDocument
 from sardonyx.service.service import Service
@@ -27,6 +30,14 @@ _LOOK_SECONDS = 0.5
 _SHOWN = 50
 _QUIET_LOOKS = 30
 """After so many looks without news a comment tells the browser, and everybody between, that the line still works."""
+
+
+def _publish_command(service: Service, request: Request) -> str:
+    """A shell command that publishes a first document. It names the file of the API key, never the key."""
+    stream = next((name for name in service.settings.streams if name != NOTICES), "shop")
+    url = f"{request.base_url}v1/streams/{quote(stream, safe='')}/documents/order-1"
+    authorization = f"Authorization: Bearer $(cat {shlex.quote(str(service.settings.data / 'key'))})"
+    return f"""curl -H "{authorization}" -X PUT -d '<order total="250"/>' {shlex.quote(url)}"""
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
@@ -48,7 +59,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             documents=newest(8),
             endpoints=service.endpoints(),
             streams=service.settings.streams,
-            base=str(request.base_url),
+            publish_command=_publish_command(service, request),
         )
 
     @routes.post("/samples")

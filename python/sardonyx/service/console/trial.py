@@ -145,7 +145,7 @@ class Trial:
         if not fields.document and offered:
             fields.document = str(offered[0].number)
         profile = self._profile(fields)
-        if not fields.document and profile is not None:
+        if not fields.document and profile is not None and profile.samples():
             fields.document = _SAMPLE + profile.samples()[0]
         return self._pages(
             request,
