@@ -22,6 +22,7 @@ _SILENT = (
     "--no-first-run",
     "--no-default-browser-check",
     "--disable-background-networking",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
     "--disable-component-update",
     "--disable-default-apps",
     "--disable-dev-shm-usage",

@@ -189,7 +189,7 @@ def test_prefixes_of_ones_own_are_kept(browser: TestClient, service: Service) ->
 
 
 def test_an_endpoint_is_made_tested_moved_and_removed(browser: TestClient, service: Service) -> None:
-    page = browser.post("/endpoints", data={"endpoint_id": "desk", "url": "http://10.0.0.1/hook"})
+    page = browser.post("/endpoints", data={"endpoint_id": "desk", "url": "http://[::1]:9/hook"})
     assert page.status_code == 422
     assert "internal address" in page.text
     page = browser.post("/endpoints", data={"endpoint_id": "desk", "url": "http://127.0.0.1:9/hook"})

@@ -160,7 +160,7 @@ def test_a_feed_for_each_subscription(client: TestClient) -> None:
 
 
 def test_the_secret_of_an_endpoint_is_not_for_those_who_only_read(client: TestClient) -> None:
-    made = client.put("/v1/endpoints/hook", json={"url": "https://example.org/hook"}).json()
+    made = client.put("/v1/endpoints/hook", json={"url": "http://127.0.0.1:9/hook"}).json()
     key = client.post("/v1/keys", json={"name": "reader", "scopes": ["read"]}).json()["key"]
     assert made["secret"] in client.get("/endpoints/hook").text
     page = client.get("/endpoints/hook", headers={"Authorization": f"Bearer {key}"})

@@ -62,6 +62,9 @@ def test_every_route(address: tuple[str, dict[str, str]]) -> None:
         def check(case: schemathesis.Case) -> None:
             if case.query:
                 case.query.pop("follow", None)
+            if isinstance(case.body, dict) and isinstance(case.body.get("url"), str) and "//" in case.body["url"]:
+                # The service resolves endpoint URLs and posts to them, so they lead back to itself.
+                case.body["url"] = f"{url}/healthz"
             # Most texts are no queries, and are rightly refused.
             case.call_and_validate(headers=headers, timeout=30, excluded_checks=[positive_data_acceptance])
 

@@ -29,7 +29,7 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
             **os.environ,
             "PYSPARK_PYTHON": sys.executable,
             "PYSPARK_SUBMIT_ARGS": SMALL,
-            "PYTHONPATH": f"{ROOT / 'python'}:{ROOT}",
+            "PYTHONPATH": f"{ROOT / 'python'}:{ROOT}:{os.environ['PYTHONPATH']}",
         },
         capture_output=True,
         text=True,
