@@ -8,9 +8,11 @@ from __future__ import annotations
 import errno
 import glob
 import os
+import re
 from dataclasses import dataclass, field
+from pathlib import Path
 
-__all__ = ["Found", "below", "matching"]
+__all__ = ["Found", "below", "matching", "numbered"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,3 +97,13 @@ def _looked_into(pattern: str) -> set[str]:
             above = os.sep.join([*steps[: at + (step == "**")], ""])
             places.update(glob.glob(above, recursive=True) if above else [os.curdir])
     return places
+
+
+def numbered(folder: Path, prefix: str, suffix: str) -> list[tuple[int, Path]]:
+    """The files named exactly `<prefix>-<number><suffix>` with their numbers, highest first; none without the folder.
+
+    Cleanup selects its own files with this, so that a user's `<prefix>-3 copy<suffix>` stays.
+    """
+    name = re.compile(rf"{re.escape(prefix)}-(0|[1-9][0-9]*){re.escape(suffix)}")
+    found = ((int(match[1]), path) for path in folder.glob("*") if (match := name.fullmatch(path.name)))
+    return sorted(found, reverse=True)

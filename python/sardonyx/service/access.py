@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import hashlib
+import os
+import re
 import secrets
 import threading
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from pathlib import Path
 
 import sqlalchemy as sa
 
@@ -17,7 +20,7 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store, tables
 
-__all__ = ["SCOPES", "Key", "Keys", "needed"]
+__all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
 
 SCOPES = {
     "publish": "publish documents",
@@ -70,6 +73,23 @@ class Key:
         return scope in self.scopes or "admin" in self.scopes
 
 
+def read_key_file(path: Path) -> str:
+    """The API key in the data folder's key file; empty if there is none yet.
+
+    Raises `SettingsError` if the file holds anything else: it is then the user's, and must not be replaced.
+    """
+    if not os.path.lexists(path):
+        return ""
+    if path.is_file():
+        with open(path, encoding="utf-8-sig", errors="replace") as file:
+            secret = file.read(4096).strip()
+        if re.fullmatch(r"(sx_[\w-]+)?", secret):
+            return secret
+    raise SettingsError(
+        f"{path} exists and is not a Sardonyx API key; choose another data folder with --data, or move it away"
+    )
+
+
 class Keys:
     """The keys of a store."""
 
@@ -87,7 +107,7 @@ class Keys:
     def _prepare(self) -> None:
         """Read the keys, and see that the file has one."""
         self._load()
-        if not self._file.exists() or self.find(self._file.read_text().strip()) is None:
+        if self.find(read_key_file(self._file)) is None:
             durable.write_bytes(self._file, b"")
             self._file.chmod(0o600)
             self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")

@@ -5,11 +5,14 @@ from __future__ import annotations
 import os
 import sqlite3
 import uuid
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from sardonyx.durable import fsync_path
 from sardonyx.errors import SettingsError
+from sardonyx.folders import numbered
+from sardonyx.locations import local_path
 from sardonyx.service import exclusive
 from sardonyx.service.settings import ServiceSettings
 
@@ -24,7 +27,7 @@ def backup(settings: ServiceSettings, target: Path) -> int:
     source = _file(settings)
     if not source.exists():
         raise SettingsError(f"{source} is not there: nothing was stored yet")
-    return _copy(source, target)
+    return _copy(source, local_path(target, "the backup file"))
 
 
 def restore(settings: ServiceSettings, source: Path) -> int:
@@ -41,8 +44,10 @@ def restore(settings: ServiceSettings, source: Path) -> int:
 
 
 def _restore(settings: ServiceSettings, source: Path, target: Path) -> int:
-    # These belong to a store that had other changes.
-    for index in (settings.data / "index").glob("*.sdx"):
+    with _reading(source) as given:
+        identity = _identity(given)
+    # These were saved from the same store, which had other changes since the backup.
+    for _, index in numbered(settings.data / "index", identity, ".sdx"):
         index.unlink()
     return _copy(source, target)
 
@@ -53,6 +58,21 @@ def _file(settings: ServiceSettings) -> Path:
     return Path(settings.store_url)
 
 
+@contextmanager
+def _reading(source: Path) -> Iterator[sqlite3.Connection]:
+    """A read-only connection; errors of SQLite within the block become `SettingsError`."""
+    try:
+        with closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=ro", uri=True)) as connection:
+            yield connection
+    except sqlite3.Error as error:
+        raise SettingsError(f"{source}: {error}") from None
+
+
+def _identity(connection: sqlite3.Connection) -> str:
+    """The identity of a store. Raises `sqlite3.Error` for any other database."""
+    return str(connection.execute("SELECT max(identity) FROM store").fetchone()[0])
+
+
 def _copy(source: Path, target: Path) -> int:
     if target.exists():
         raise SettingsError(f"{target} is there already; nothing is overwritten")
@@ -60,22 +80,17 @@ def _copy(source: Path, target: Path) -> int:
     # It holds the secrets of endpoints.
     aside.touch(mode=0o600)
     try:
-        with (
-            closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=ro", uri=True)) as given,
-            closing(sqlite3.connect(aside)) as copy,
-        ):
+        with _reading(source) as given, closing(sqlite3.connect(aside)) as copy:
             given.backup(copy)
             copy.execute("PRAGMA journal_mode = DELETE")
             (state,) = copy.execute("PRAGMA quick_check").fetchone()
-            copy.execute("SELECT version FROM store").fetchone()
+            _identity(copy)
         if state != "ok":
             raise SettingsError(f"{source} is damaged: {state}")
         fsync_path(aside)
         # Another file of this name is not replaced.
         os.link(aside, target)
         fsync_path(target.parent)
-    except sqlite3.Error as error:
-        raise SettingsError(f"{source}: {error}") from None
     finally:
         aside.unlink(missing_ok=True)
     return target.stat().st_size

@@ -9,6 +9,7 @@ import sqlalchemy as sa
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
+from sardonyx.folders import numbered
 from sardonyx.model import Document
 from sardonyx.store import SavedIndex, Store, tables
 
@@ -43,8 +44,7 @@ class JoinMemory:
 
     def _files(self) -> list[tuple[int, Path]]:
         """The files of this store with the number of their last document, newest first."""
-        found = self._folder.glob(f"{self._name}-*.state")
-        return sorted(((int(path.stem.rpartition("-")[2]), path) for path in found), reverse=True)
+        return numbered(self._folder, self._name, ".state")
 
     def save(self) -> None:
         """Write the state, if there are joins."""

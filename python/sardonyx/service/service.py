@@ -29,7 +29,7 @@ from sardonyx.model import DeadLetter, Document, Subscription, notification_id
 from sardonyx.profiles import Profile
 from sardonyx.reports import RegisterReport
 from sardonyx.service import exclusive, search, trying, upkeep
-from sardonyx.service.access import Keys
+from sardonyx.service.access import Keys, read_key_file
 from sardonyx.service.areas import Areas, select
 from sardonyx.service.clock import Clock
 from sardonyx.service.counting import NOTICES, count_matches
@@ -76,6 +76,7 @@ class Service(Queries):
         """Open the store, or make it. Raises `SettingsError`."""
         self.settings = settings or ServiceSettings()
         self.clock = clock or Clock()
+        read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         if self.settings.store is None:
             # It holds the secrets of endpoints.

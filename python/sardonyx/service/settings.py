@@ -6,16 +6,19 @@ import os
 from collections.abc import Mapping
 from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
-from typing import Any, Self
+from typing import Annotated, Any, Self
 
 import yaml
-from pydantic import Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
+from sardonyx.locations import local_path
 from sardonyx.settings import BrokerSettings, Settings
 
 __all__ = ["ServiceSettings", "SourceSettings", "StreamSettings"]
+
+_Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
 
 
 class SourceSettings(Settings, frozen=True):
@@ -26,7 +29,7 @@ class SourceSettings(Settings, frozen=True):
     """
 
     feed: str | None = Field(default=None, description="The URL of an RSS or Atom feed.")
-    folder: Path | None = Field(default=None, description="A folder whose new files are documents.")
+    folder: _Folder | None = Field(default=None, description="A folder whose new files are documents.")
     every_seconds: float | None = Field(
         default=None, ge=1, description="Seconds between two looks at it. By default 60 for a feed, 1 for a folder."
     )
@@ -64,7 +67,7 @@ class ServiceSettings(Settings, frozen=True):
     (8484, 30)
     """
 
-    data: Path = Field(default=Path("sardonyx-data"), description="The folder that holds everything; it is made.")
+    data: _Folder = Field(default=Path("sardonyx-data"), description="The folder that holds everything; it is made.")
     store: str | None = Field(
         default=None, description="The URL of a PostgreSQL database. Without it a file of SQLite in the data folder."
     )

@@ -9,6 +9,8 @@ from pathlib import Path
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
+from sardonyx.folders import numbered
+from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.store import Store
@@ -36,7 +38,7 @@ class SavedIndex:
 
     def __init__(self, store: Store, folder: str | os.PathLike[str], settings: BrokerSettings | None = None) -> None:
         self._store = store
-        self._folder = Path(folder)
+        self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
         self._changing = threading.Lock()
         self.broker, self.version = self._load(settings)
@@ -46,8 +48,7 @@ class SavedIndex:
 
     def _files(self) -> list[tuple[int, Path]]:
         """The files of this store with their versions, newest first."""
-        found = self._folder.glob(f"{self._identity}-*.sdx")
-        return sorted(((int(path.stem.rpartition("-")[2]), path) for path in found), reverse=True)
+        return numbered(self._folder, self._identity, ".sdx")
 
     def _load(self, settings: BrokerSettings | None) -> tuple[Broker, int]:
         files = self._files()
