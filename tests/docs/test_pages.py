@@ -39,4 +39,4 @@ def test_examples(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_there_are_pages() -> None:
-    assert {"README.md", "docs/cookbook.md", "docs/feeds.md", "docs/why-not.md"} <= set(pages())
+    assert {"docs/cookbook.md", "docs/feeds.md", "docs/why-not.md"} <= set(pages())

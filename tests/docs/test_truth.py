@@ -76,6 +76,18 @@ def test_every_dependency_is_locked_within_its_range(repository: Path) -> None:
             assert versions and all(version in wanted.specifier for version in versions), f"{wanted}: run `make lock`"
 
 
+def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) -> None:
+    """The package is in no registry, so its name alone finds nothing, or somebody else's package."""
+    extras = set(tomllib.loads((repository / "pyproject.toml").read_text())["project"]["optional-dependencies"])
+    for page in [*pages(repository), *repository.glob("examples/**/*.md")]:
+        text = page.read_text()
+        assert not re.search(r"""pip\s+install\s+['"]?sardonyx(?!\S* @ )""", text), page
+        for named in re.findall(r"pip install [^\n`]*?\[([a-z,]+)\]", text):
+            assert set(named.split(",")) <= extras, page
+    listed = re.findall(r"^\| `([a-z]+)` \|", (repository / "docs" / "install.md").read_text(), re.MULTILINE)
+    assert set(listed) == extras - {"bench", "dev", "docs"}
+
+
 def test_generated_pages_are_fresh(generate: ModuleType) -> None:
     assert generate.outdated() == [], "run `make docs`"
 

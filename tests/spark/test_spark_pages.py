@@ -19,9 +19,12 @@ SMALL = "--master local[2] --conf spark.ui.enabled=false --conf spark.sql.shuffl
 def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     """In one process, because each needs a JVM of its own otherwise."""
     pages = [
-        str(page) for page in sorted((ROOT / "docs").glob("*.md")) if "\nfrom pyspark.sql import" in page.read_text()
+        str(page)
+        for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+        if "\nfrom pyspark.sql import" in page.read_text()
     ]
-    assert len(pages) >= 5
+    assert len(pages) >= 6
+    assert str(ROOT / "README.md") in pages
     done = subprocess.run(
         [sys.executable, "-m", "tests.docs.examples", *pages],
         cwd=tmp_path,
