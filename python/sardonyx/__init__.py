@@ -11,9 +11,12 @@ in process, `sardonyx.spark` in Spark jobs and streams, and the command `sardony
 ['expensive']
 """
 
+import typing
+
 from sardonyx import errors
 from sardonyx._core import __version__
 from sardonyx.broker import Broker
+from sardonyx.compat.names import old_names as _old_names
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
@@ -42,3 +45,7 @@ __all__ = [
     "check",
     "errors",
 ]
+
+
+if not typing.TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = _old_names(__name__)

@@ -19,8 +19,10 @@ from warnings import warn
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, durable, payloads, tabular
+from sardonyx import _core, compat, durable, payloads, tabular
 from sardonyx.batches import batches_of
+from sardonyx.compat.members import OldBroker
+from sardonyx.compat.settings import old_schema
 from sardonyx.errors import SardonyxError, SettingsError, UnknownSubscriptionError, from_core
 from sardonyx.explanation import Explanation
 from sardonyx.joins.session import JoinSession, sharing, to_microseconds
@@ -47,7 +49,7 @@ def _processors() -> int:
 
 
 def _schema(settings: BrokerSettings) -> _core.Schema | None:
-    return None if settings.dtd is None else read_schema(settings.dtd)
+    return old_schema(settings) if settings.dtd is None else read_schema(settings.dtd)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +64,7 @@ class Routes:
     """The documents that satisfy a filter, by their number from 0; transformations do not count."""
 
 
-class Broker:
+class Broker(OldBroker):
     """Holds subscriptions in memory, and finds those that a document satisfies.
 
     You may call all methods from several threads. Matching never waits for registration or compaction: it uses the
@@ -197,7 +199,8 @@ class Broker:
 
     def __iter__(self) -> Iterator[str]:
         """The ids of all subscriptions at this moment."""
-        return iter(pa.array(self._index.ids()).to_pylist())
+        ids: list[Any] = pa.array(self._index.ids()).to_pylist()
+        return iter(ids)
 
     def __repr__(self) -> str:
         """Size, generation and matcher."""
@@ -535,6 +538,7 @@ class Broker:
         notifications.extend(report.notifications(names))
         letters.extend(report.dead_letters(names))
 
+    @compat.keywords(subscription_id="subscription")
     def explain(
         self, subscription: Subscription | str, document: Document | bytes | str, *others: Document | bytes | str
     ) -> Explanation:
@@ -557,7 +561,8 @@ class Broker:
             return drafts.explain(subscription.subscription_id, document, *others)
         known = self[subscription]
         if known.language == "xscl":
-            return Explanation.of_join(known, self._index.explain_join(subscription, _dated([document, *others])))
+            joined = self._index.explain_join(subscription, _dated([document, *others]))
+            return Explanation.of_join(known, joined)._with({**joined, "state": self._session.state.stats()})
         if others:
             raise TypeError(
                 f"subscription {subscription!r} is no join, so it needs one document, not {len(others) + 1}"
@@ -566,8 +571,10 @@ class Broker:
         with payloads.named(name):
             if known.language == "xquery":
                 said = self._index.explain_transformation(subscription, payload, stream)
-                return Explanation.of_transformation(known, stream, said)
-            return Explanation.of_filter(known, stream, self._index.explain(subscription, payload, stream))
+                details = {**said, "stream_matched": known.stream in (None, stream)}
+                return Explanation.of_transformation(known, stream, said)._with(details)
+            filtered = self._index.explain(subscription, payload, stream)
+            return Explanation.of_filter(known, stream, filtered)._with(filtered)
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.

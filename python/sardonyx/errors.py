@@ -41,7 +41,9 @@ from 1, `offset` in bytes from 0), the `document_id` and the `subscription_id`. 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from sardonyx.compat.names import old_names
 
 __all__ = [
     "KINDS",
@@ -374,3 +376,7 @@ def from_core(kind: str, fields: Mapping[str, Any]) -> SardonyxError:
     known = ("line", "column", "offset", "document_id", "subscription_id")
     details = {name: fields[name] for name in known if name in fields}
     return KINDS.get(kind, SardonyxError)(str(fields.get("message", kind)), kind=kind, **details)
+
+
+if not TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = old_names(__name__)

@@ -7,6 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from sardonyx import compat
+from sardonyx.compat.members import OldExplanation
+from sardonyx.compat.names import old_names
 from sardonyx.model import MatchedNode, Subscription
 
 if TYPE_CHECKING:
@@ -38,8 +41,9 @@ class Part:
     """How many other plans use the same operator."""
 
 
+@compat.adapter("explanations:init", "subscription_id query matched stream_matched candidate access clauses")
 @dataclass(frozen=True, slots=True)
-class Explanation:
+class Explanation(OldExplanation):
     """The reason why documents do or do not satisfy a subscription. `print` it, or give it to a rich console."""
 
     subscription_id: str
@@ -196,3 +200,7 @@ def _shown(part: Part) -> Text:
         shown = f" = {value!r}" if value else ""
         text.append(f"\n    {printable(node.path)} (line {node.line}){shown}", "dim")
     return text
+
+
+if not TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = old_names(__name__)

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, TypeAlias
 
+from sardonyx.compat.members import OldSubscription, id_keyword
 from sardonyx.errors import SardonyxError
 
 __all__ = [
@@ -30,8 +31,9 @@ Namespaces: TypeAlias = Mapping[str, str | Sequence[str]]
 """For each prefix the URI that it stands for, or a list of them."""
 
 
+@id_keyword
 @dataclass(frozen=True, slots=True)
-class Subscription:
+class Subscription(OldSubscription):
     """A question that stays: which documents its owner wants, and what to make of them.
 
     Files, tables and mappings of subscriptions have the same fields.

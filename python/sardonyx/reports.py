@@ -9,6 +9,8 @@ from datetime import timedelta
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx import compat
+from sardonyx.compat.members import SECONDS, OldDuration, OldRefused
 from sardonyx.model import DeadLetter, MatchedNode, Notification
 
 __all__ = ["ERRORS_SCHEMA", "MATCHES_SCHEMA", "MatchReport", "MatchResult", "PublishReport", "RegisterReport"]
@@ -36,8 +38,9 @@ ERRORS_SCHEMA = pa.schema(
 """Columns of `MatchReport.errors`."""
 
 
+@compat.keywords(rejected="refused", seconds=SECONDS)
 @dataclass(frozen=True, slots=True)
-class RegisterReport:
+class RegisterReport(OldRefused, OldDuration):
     """What `register_many` did."""
 
     registered: int
@@ -63,8 +66,9 @@ class MatchResult:
     """The nodes, in document order. There are none for transformations, nor for a boolean, number or string."""
 
 
+@compat.keywords(seconds=SECONDS)
 @dataclass(frozen=True, slots=True)
-class MatchReport:
+class MatchReport(OldDuration):
     """What `match_batch` found. The tables are Arrow, so Parquet, pandas and Spark take them without a copy."""
 
     matches: pa.Table

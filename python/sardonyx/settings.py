@@ -17,6 +17,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BaseModel, BeforeValidator, Field, PlainValidator, ValidationError, WrapValidator
 from pydantic_core import PydanticCustomError
 
+from sardonyx.compat.settings import OldBrokerSettings, OldJoinSettings, OldLimits, OldXPushSettings, by_name
 from sardonyx.errors import SettingsError
 
 __all__ = [
@@ -115,8 +116,10 @@ def _first_line(schema: dict[str, Any]) -> None:
 class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_schema_extra=_first_line):
     """What all settings have in common: they are checked when they are made, and raise `SettingsError`."""
 
-    def __init__(self, **given: Any) -> None:
+    def __init__(self, *args: Any, **given: Any) -> None:
         """Refuse unknown names and values out of range."""
+        if args:
+            given = dict(**by_name(self, args), **given)
         try:
             super().__init__(**given)
         except ValidationError as error:
@@ -150,7 +153,7 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
         return hash(tuple(value for value in self.__dict__.values() if not isinstance(value, Mapping)))
 
 
-class Limits(Settings, frozen=True):
+class Limits(Settings, OldLimits, frozen=True):
     """How large and expensive documents and queries may be. Beyond that they become dead letters, never a crash.
 
     >>> Limits(depth=64).depth
@@ -236,7 +239,7 @@ class Limits(Settings, frozen=True):
         return self.model_dump(exclude={"cost_limit"})
 
 
-class XPushSettings(Settings, frozen=True):
+class XPushSettings(Settings, OldXPushSettings, frozen=True):
     """Options of the matcher `xpush` (Gupta & Suciu, SIGMOD 2003). They change costs, never answers.
 
     >>> XPushSettings(early=True).store_bytes
@@ -264,7 +267,7 @@ class XPushSettings(Settings, frozen=True):
         return self.model_dump()
 
 
-class JoinSettings(Settings, frozen=True):
+class JoinSettings(Settings, OldJoinSettings, frozen=True):
     """How late documents may be, and how much joins remember; see docs/joins.md.
 
     >>> JoinSettings(lateness=timedelta(seconds=5), timestamps={"news": "/rss/channel/item/pubDate"}).lateness
@@ -318,7 +321,7 @@ class JoinSettings(Settings, frozen=True):
         return {**said, **times, "ahead_us_by_stream": by_stream}
 
 
-class BrokerSettings(Settings, frozen=True):
+class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
     """The settings of a broker.
 
     >>> BrokerSettings(threads=2, limits=Limits(doctype="forbid")).limits.doctype

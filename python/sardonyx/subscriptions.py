@@ -15,6 +15,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from sardonyx import compat
 from sardonyx.batches import KNOWN, read
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError, SubscriptionError, SubscriptionFileError
@@ -23,7 +24,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.tabular import Defaults, SubscriptionBatch, from_table
 
-__all__ = ["check", "is_index", "load_index", "open_broker"]
+__all__ = ["check", "is_index", "load_index", "open_broker", "read"]
 
 _INDEX_START = b"SDXINDEX"
 
@@ -66,6 +67,7 @@ def check(query: str, **fields: Any) -> None:
         raise
 
 
+@compat.keywords(paths="sources")
 def open_broker(
     sources: Any,
     settings: BrokerSettings | None = None,

@@ -16,6 +16,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx.compat.members import OldRefused
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
 from sardonyx.model import DeadLetter, Namespaces, Subscription, is_unicode
 
@@ -61,7 +62,7 @@ class Defaults:
 
 
 @dataclass(frozen=True, slots=True)
-class SubscriptionBatch:
+class SubscriptionBatch(OldRefused):
     """A part of a population, ready for the core."""
 
     table: pa.Table

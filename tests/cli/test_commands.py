@@ -12,6 +12,7 @@ from sardonyx import Broker
 from sardonyx.cli import codes, common, main
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
+from tests.cli.output import json_lines
 
 
 @pytest.fixture
@@ -36,7 +37,7 @@ def sardonyx(*arguments: str, stdin: str | bytes | None = None) -> Result:
 
 
 def lines(result: Result) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in result.stdout.splitlines()]
+    return json_lines(result.stdout)
 
 
 @pytest.mark.usefixtures("place")

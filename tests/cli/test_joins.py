@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from sardonyx.cli import codes, main
+from tests.cli.output import json_lines
 
 SUBSCRIPTIONS = """
 subscriptions:
@@ -35,7 +36,7 @@ def sardonyx(*arguments: str) -> Result:
 
 
 def lines(result: Result) -> list[dict[str, Any]]:
-    return [json.loads(line) for line in result.stdout.splitlines()]
+    return json_lines(result.stdout)
 
 
 def joined(result: Result) -> dict[str, list[list[str]]]:

@@ -10,6 +10,7 @@ import pytest
 
 from sardonyx import __version__
 from sardonyx.cli import codes
+from tests.cli.output import json_lines
 
 
 def sardonyx(*arguments: str, folder: Path, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
@@ -50,7 +51,7 @@ def test_exit_codes(arguments: tuple[str, ...], code: int, folder: Path) -> None
 
 def test_standard_output_carries_json_alone(folder: Path) -> None:
     done = sardonyx("match", "-s", "q.txt", "--json", "-", "a.xml", folder=folder, stdin=b"<b/>")
-    found = [json.loads(line) for line in done.stdout.splitlines()]
+    found = json_lines(done.stdout)
     assert found == [{"document_id": "-", "subscription_id": "2"}, {"document_id": "a.xml", "subscription_id": "1"}]
     assert done.stderr == b""
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
+from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, UnknownSubscriptionError
 from sardonyx.model import DeadLetter, Document
 
@@ -16,6 +17,7 @@ from sardonyx.model import DeadLetter, Document
 @click.command()
 @common.subscription_options
 @click.option("--subscription-id", required=True, metavar="ID", help="The subscription to explain.")
+@old_flag("--id", "--subscription-id")
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object instead of a tree.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -73,12 +75,14 @@ def explain(
             error.document_id = error.document_id or documents[0]
             letter = DeadLetter.of(error)
             if as_json:
-                click.echo(json.dumps({"document_id": error.document_id, "error": letter.error()}))
+                click.echo(json_line(document_id=error.document_id, error=letter.error()))
             else:
                 common.console(stderr=True).print(common.refusals("Dead letter", [letter]))
             context.exit(codes.REFUSED)
     if as_json:
-        click.echo(json.dumps(asdict(explanation)))
+        from sardonyx.compat.explanations import json_keys
+
+        click.echo(json.dumps(asdict(explanation) | json_keys(explanation)))
     else:
         common.console().print(explanation)
     if explanation.error is not None:

@@ -14,6 +14,7 @@ from rich.text import Text
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common, plots
+from sardonyx.compat.cli import json_line
 
 if TYPE_CHECKING:
     from sardonyx._core import Group
@@ -71,7 +72,7 @@ def build(
     report = population.report
     if as_json:
         for letter in report.refused:
-            click.echo(json.dumps({"subscription_id": letter.subscription_id, "error": letter.error()}))
+            click.echo(json_line(subscription_id=letter.subscription_id, error=letter.error()))
         summary = {"index": str(output), "subscriptions": len(population.broker), "bytes": size, "hash": digest}
         click.echo(json.dumps(summary))
     else:

@@ -18,6 +18,7 @@ from rich.text import Text
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common, tables
 from sardonyx.cli.joined import Joiner
+from sardonyx.compat.cli import json_line
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
 from sardonyx.model import DeadLetter, Document, Notification
@@ -95,7 +96,7 @@ def match(
     order of their time. They remember all of them; `sardonyx run` forgets what no window needs.
 
     \b
-    With --json each line is one of
+    With --json each line has at least the keys of one of these
       {"document_id": "a.xml", "subscription_id": "7"}
           a notification; for a transformation it has a "result", which is XML
           text, and with --nodes it has "nodes"
@@ -220,30 +221,32 @@ class _Lines:
 
     def refused(self, letters: list[DeadLetter]) -> None:
         for letter in letters:
-            click.echo(json.dumps({"subscription_id": letter.subscription_id, "error": letter.error()}))
+            click.echo(json_line(subscription_id=letter.subscription_id, error=letter.error()))
 
     def add(self, outcomes: list[Outcome]) -> None:
         lines = []
         for outcome in outcomes:
-            document = json.dumps(outcome.name)
+            document = {"document_id": outcome.name}
             for letter in outcome.letters:
-                who = ""
-                if letter.subscription_id is not None:
-                    who = f', "subscription_id": {json.dumps(letter.subscription_id)}'
-                lines.append(f'{{"document_id": {document}{who}, "error": {json.dumps(letter.error())}}}')
+                failed = {} if letter.subscription_id is None else {"subscription_id": letter.subscription_id}
+                lines.append(json_line(**document, **failed, error=letter.error()))
+            encode, texts = self._encode, outcome.texts
             if self._nodes:
                 for selection in outcome.selections:
-                    nodes = json.dumps([asdict(node) for node in selection.nodes])
-                    who = json.dumps(selection.subscription_id)
-                    result = self._result(outcome.texts, selection.subscription_id)
-                    lines.append(f'{{"document_id": {document}, "subscription_id": {who}{result}, "nodes": {nodes}}}')
+                    who = selection.subscription_id
+                    result = {"result": texts[who]} if who in texts else {}
+                    nodes = [asdict(node) for node in selection.nodes]
+                    lines.append(json_line(**document, subscription_id=who, **result, nodes=nodes))
             else:
-                head = f'{{"document_id": {document}, "subscription_id": '
-                encode, texts = self._encode, outcome.texts
-                lines += [f"{head}{encode(who)}{self._result(texts, who)}}}" for who in outcome.found]
-            for one in outcome.joined:
-                said = {"document_id": one.document_id, "documents": one.documents}
-                lines.append(json.dumps({**said, "subscription_id": one.subscription_id, "result": one.result}))
+                # What `json_line` gives, put together from parts that are encoded once.
+                name = json.dumps(outcome.name)
+                head, old = f'{{"document_id": {name}, "subscription_id": ', f', "document": {name}, "subscription": '
+                lines += [
+                    f"{head}{(one := encode(who))}{self._result(texts, who)}{old}{one}}}" for who in outcome.found
+                ]
+            for joined in outcome.joined:
+                said = {"document_id": joined.document_id, "documents": joined.documents}
+                lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result))
         if lines:
             click.echo("\n".join(lines))
 

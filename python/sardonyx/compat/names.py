@@ -1,0 +1,76 @@
+"""Names that have left their module, and where they are now."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pkgutil import resolve_name
+from typing import Any
+
+from sardonyx.compat import warn
+
+
+def _moved(module: str, names: str) -> dict[str, tuple[str, str]]:
+    return {name: (f"{module}:{name}", f"sardonyx.{module}.{name}") for name in names.split()}
+
+
+def _adapted(module: str, **replacements: str) -> dict[str, tuple[str, str]]:
+    return {name: (f"compat.{module}:{name}", new) for name, new in replacements.items()}
+
+
+_SOURCES = _adapted("spark_sources", read_documents="spark.read", stream_documents="spark.readStream")
+
+NAMES: dict[str, dict[str, tuple[str, str]]] = {
+    "sardonyx": {
+        "open_broker": ("subscriptions:open_broker", "Broker.open"),
+        "config": ("config:", "sardonyx.settings"),
+    },
+    "sardonyx.config": {
+        **_moved("settings", "BrokerSettings DoctypePolicy JoinSettings Limits MatcherName StrategyName XPushSettings"),
+        **_adapted("settings", describe="model_fields"),
+    },
+    "sardonyx.errors": {"WorkloadError": ("errors:SettingsError", "SettingsError")},
+    "sardonyx.explanation": {
+        **_adapted("explanations", PlanExplanation="Explanation.language", JoinExplanation="Explanation.language"),
+        **_adapted("explanations", Clause="Part", Operator="Part", JoinLine="Part"),
+    },
+    "sardonyx.joins.reference": _moved("relational.joins.reference", "JoinQuery JoinReference Match"),
+    "sardonyx.workloads": {"dtd": ("workloads.dtd:", "sardonyx.dtd")},
+    "sardonyx.workloads.dtd": {
+        **_moved("dtd", "Attribute Element Grammar Particle load_lxml read"),
+        **_adapted("settings", element_graph="BrokerSettings(dtd=...)"),
+    },
+    "sardonyx.spark": {
+        **_moved("generations", "Generation current pin publish_generation"),
+        **_moved("errors", "GenerationError JoinStateError"),
+        "SinkError": ("errors:SettingsError", "SettingsError"),
+        **_adapted("spark_frames", match="matcher", transform="matcher", statistics="match_counts"),
+        **_adapted("spark_frames", notifications="notification_rows", dead_letters="dead_letter_rows"),
+        **_adapted("spark_frames", JoinStream="match_each_batch", JoinedBatch="match_each_batch"),
+        **_adapted("spark_config", PipelineConfig="PipelineSettings"),
+        **_adapted("spark_config", SourceConfig="SourceSettings", SinkConfig="SinkSettings"),
+        **_adapted("spark_progress", Progress="BatchReport", Summary="BatchReport", JoinProgress="BatchReport.joins"),
+        **_adapted("spark_pipeline", read_notifications="read_results", read_dead_letters="read_results"),
+        **_adapted("spark_pipeline", sink_totals="BatchReport.counts", PipelineError="pyspark.errors.PySparkException"),
+        **_SOURCES,
+    },
+    "sardonyx.spark.sources": {**_SOURCES, **_adapted("spark_sources", empty_documents="run_pipeline")},
+    "sardonyx.spark.versions": _moved(
+        "generations", "Generation clean current is_published pin pinned publish_generation unpin"
+    ),
+}
+"""For each module and old name: where the object is (`module:name` below `sardonyx`), and what to use instead."""
+
+
+def old_names(module: str) -> Callable[[str], Any]:
+    """The `__getattr__` of a module that has lost names."""
+
+    def find(name: str) -> Any:
+        if name == "__all__":  # asked only of modules that have nothing but old names
+            return list(NAMES[module])
+        if name not in NAMES[module]:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        place, replacement = NAMES[module][name]
+        warn(f"{module}.{name}", replacement)
+        return resolve_name(f"sardonyx.{place}")
+
+    return find
