@@ -242,6 +242,12 @@ class Index:
 
         Read from the head of the file, also by `load(verify=False)`: a worker compares it with the hash it was sent.
         """
+    @property
+    def file_format(self) -> int | None:
+        """The format version of the file that this index was loaded from; None for one that was not loaded."""
+    @property
+    def recompiled(self) -> bool:
+        """Whether loading compiled the file's filters again instead of mapping them."""
     def save(self, path: str) -> str:
         """Write the current generation to one file (atomically); returns its content hash (hex)."""
     @staticmethod
@@ -253,8 +259,13 @@ class Index:
         xpush: Mapping[str, Any] | None = None,
         strategy: Strategy = "shared",
         dtd: Schema | None = None,
+        recompile: bool = False,
     ) -> Index:
-        """Open a saved index by memory map; raises `IndexFormatError` if it is foreign, truncated or damaged."""
+        """Open an index of this or an earlier release; `IndexFormatError` if it is foreign, newer or damaged.
+
+        Filters are mapped, unless their layout is outdated or `recompile` is set: then the file is verified, and they
+        are compiled again. Query limits apply to later registrations only.
+        """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, summed over segments; docs/index-at-scale.md describes each.
 

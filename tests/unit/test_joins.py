@@ -117,7 +117,7 @@ def test_a_damaged_state_is_refused_and_changes_nothing(tmp_path: Path) -> None:
             state.restore(index, one)
     assert state.save(index) == before
 
-    for foreign, said in ((b"", "no saved state"), (b"<a/>", "no saved state"), (b"SDXJOIN1...", "begin without it")):
+    for foreign, said in ((b"", "no saved state"), (b"<a/>", "no saved state"), (b"SDXJOIN1...", "is damaged")):
         (tmp_path / "foreign").write_bytes(foreign)
         with pytest.raises(IndexFormatError, match=said):
             broker.restore_state(tmp_path / "foreign")

@@ -141,7 +141,8 @@ def info(file: Path, as_json: bool, plot: Path | None) -> None:
         broker = Broker.load(file)
         # A file has no state of joins, which is what these are about.
         stats = {name: value for name, value in broker.stats().items() if not name.startswith("join_")}
-        facts = {"index": str(file), "bytes": os.path.getsize(file), **stats}
+        origin = {"format": broker.index.file_format, "recompiled": broker.index.recompiled}
+        facts = {"index": str(file), "bytes": os.path.getsize(file), **origin, **stats}
         groups = broker.index.groups(_GROUPS_SHOWN)
         if plot is not None:
             rows = [group["rows"] for group in broker.index.groups(broker.stats()["signatures"])]
@@ -151,6 +152,8 @@ def info(file: Path, as_json: bool, plot: Path | None) -> None:
         return
     out = common.console()
     out.print(_facts_table(facts), _parts_table(facts, len(broker)), _groups_table(groups))
+    if broker.index.recompiled:
+        out.print("This file is compiled again at every load. Convert it: sardonyx index build -s FILE -o NEW_FILE")
 
 
 def parts_of(facts: Mapping[str, Any]) -> dict[str, int]:
@@ -173,7 +176,7 @@ def _facts_table(facts: Mapping[str, Any]) -> Table:
     table.add_column(justify="right", overflow="fold")
     for name, value in facts.items():
         if not name.startswith("part_"):
-            table.add_row(name.replace("_", " "), f"{value:,}" if isinstance(value, int) else str(value))
+            table.add_row(name.replace("_", " "), f"{value:,}" if type(value) is int else str(value))
     return table
 
 

@@ -22,7 +22,7 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// As bytes.
+    /// As bytes. Released index files hold this encoding: only append to it.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::default();
         out.length(self.elements.len());

@@ -4,6 +4,7 @@
 
 use sardonyx_core::document::{Limits, parse};
 use sardonyx_core::index::bulk::{Registration, build};
+use sardonyx_core::index::file::IndexFile;
 use sardonyx_core::index::{Population, Segment, SegmentBuilder, Snapshot};
 use sardonyx_core::matcher::{Inverted, Matches, Settings, naive};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
@@ -104,16 +105,16 @@ fn populations_change() {
     assert!(population.snapshot().generation >= before);
     assert_eq!(check(&population, &inverted, document), ["s0", "s2", "s4", "s5", "s6"]);
     let file = std::env::temp_dir().join(format!("sardonyx-test-{}.sdx", std::process::id()));
-    population.snapshot().save(&file, &[]).expect("saved");
-    let opened = Population::open(&file, true).expect("sound");
+    population.snapshot().merged().expect("fits").image().save(&file, &[]).expect("saved");
+    let opened = IndexFile::open(&file, true).and_then(Population::open).expect("sound");
     assert_eq!(check(&opened, &inverted, document), ["s0", "s2", "s4", "s5", "s6"]);
     let mut bytes = std::fs::read(&file).expect("file");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&file, &bytes).expect("written");
-    assert!(Population::open(&file, true).unwrap_err().to_string().contains("checksum"));
+    assert!(IndexFile::open(&file, true).and_then(Population::open).unwrap_err().to_string().contains("checksum"));
     std::fs::write(&file, &bytes[..middle]).expect("written");
-    assert!(Population::open(&file, true).unwrap_err().to_string().contains("truncated"));
+    assert!(IndexFile::open(&file, true).and_then(Population::open).unwrap_err().to_string().contains("truncated"));
     std::fs::remove_file(&file).expect("removed");
 }
 

@@ -2,6 +2,7 @@
 
 use sardonyx_core::document::{Limits, Parser};
 use sardonyx_core::index::bulk::{Registration, build};
+use sardonyx_core::index::file::IndexFile;
 use sardonyx_core::index::groups::largest_groups;
 use sardonyx_core::index::memory::Memory;
 use sardonyx_core::index::{Population, Segment, Snapshot};
@@ -234,8 +235,8 @@ fn every_byte_is_accounted_for() {
     assert!(memory.tombstones >= 4096);
     assert!(memory.sections.iter().any(|(name, bytes)| name == "trie_edges" && *bytes > 0));
     let file = std::env::temp_dir().join(format!("sardonyx-memory-{}.sdx", std::process::id()));
-    population.snapshot().save(&file, &[]).expect("saved");
-    let opened = Memory::of(&Population::open(&file, true).expect("sound").snapshot());
+    population.snapshot().merged().expect("fits").image().save(&file, &[]).expect("saved");
+    let opened = Memory::of(&IndexFile::open(&file, true).and_then(Population::open).expect("sound").snapshot());
     assert_eq!((opened.heap, opened.tombstones), (0, 0));
     assert_eq!(opened.mapped as u64, std::fs::metadata(&file).expect("there").len());
     std::fs::remove_file(&file).expect("removed");

@@ -5,10 +5,10 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use sardonyx_core::document::DocumentError;
-use sardonyx_core::index::bytes::Malformed;
+use sardonyx_core::index::IndexFormatError;
 use sardonyx_core::join::RegisterError;
 use sardonyx_core::population::CapacityError;
-use sardonyx_core::subscriptions::{OpenError, Refusal, said};
+use sardonyx_core::subscriptions::{Refusal, said};
 use sardonyx_core::transform::error::TransformError;
 use sardonyx_core::xpath::error::{XPathError, XPathErrorKind};
 use sardonyx_core::xpath::evaluate::EvaluateError;
@@ -111,8 +111,8 @@ impl From<TransformError> for Fields {
     }
 }
 
-impl From<OpenError> for Fields {
-    fn from(error: OpenError) -> Fields {
+impl From<IndexFormatError> for Fields {
+    fn from(error: IndexFormatError) -> Fields {
         Fields::new("index_format", error.to_string())
     }
 }
@@ -135,7 +135,7 @@ impl From<CapacityError> for Fields {
 }
 
 /// Saved bytes that are not what they should be.
-pub(crate) fn malformed(error: Malformed) -> Failed {
+pub(crate) fn malformed(error: impl std::error::Error) -> Failed {
     Failed::Core(Fields::new("index_format", error.to_string()))
 }
 

@@ -21,7 +21,7 @@ use sardonyx_core::index::Segment;
 use sardonyx_core::index::groups::largest_groups;
 use sardonyx_core::index::memory::Memory;
 use sardonyx_core::population::SnapshotSegment;
-use sardonyx_core::subscriptions::{self, Subscriptions};
+use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_core::transform::explain;
 use sardonyx_core::transform::results::{self, Form};
 use sardonyx_core::transform::segment::{Compiling, Strategy};
@@ -64,7 +64,7 @@ pub(crate) struct Index {
     matchers: Matchers,
     limits: AllLimits,
     parsers: Parsers,
-    content_hash: Option<String>,
+    origin: Option<Origin>,
     documents: AtomicU64,
 }
 
@@ -127,11 +127,11 @@ fn compiling(strategy: &str, dtd: Option<GivenSchema>, limits: QueryLimits) -> P
 }
 
 impl Index {
-    fn of(subscriptions: Subscriptions, matchers: Matchers, limits: AllLimits, content_hash: Option<String>) -> Index {
+    fn of(subscriptions: Subscriptions, matchers: Matchers, limits: AllLimits, origin: Option<Origin>) -> Index {
         // New segments are prepared for the matcher that they are for as a rule.
         subscriptions.filters().prepare_by(matchers.inverted.preparation());
         let parsers = Parsers::new(limits.document.clone());
-        Index { subscriptions, matchers, limits, parsers, content_hash, documents: AtomicU64::new(0) }
+        Index { subscriptions, matchers, limits, parsers, origin, documents: AtomicU64::new(0) }
     }
 }
 
@@ -154,7 +154,9 @@ impl Index {
     }
 
     #[staticmethod]
-    #[pyo3(signature = (path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None))]
+    #[pyo3(signature = (
+        path, verify=true, cost_limit=None, limits=None, xpush=None, strategy="shared", dtd=None, recompile=false
+    ))]
     #[allow(clippy::too_many_arguments)] // they are Python's, all but one with a default
     fn load(
         py: Python<'_>,
@@ -165,15 +167,17 @@ impl Index {
         xpush: Option<&Bound<'_, PyMapping>>,
         strategy: &str,
         dtd: Option<GivenSchema>,
+        recompile: bool,
     ) -> PyResult<Index> {
         let limits = AllLimits::read(limits)?;
         let xpush = xpush_settings(xpush)?;
         let compiling = compiling(strategy, dtd, limits.query)?;
         work(py, || {
             let cost_limit = cost_limit_or_default(cost_limit);
-            let (subscriptions, hash) = Subscriptions::open(&path, verify, compiling, cost_limit)?;
+            let (subscriptions, origin) =
+                Subscriptions::open(&path, Loading { verify, recompile }, compiling, cost_limit)?;
             let matchers = Matchers::new(cost_limit, with_schema(xpush, subscriptions.schema()));
-            Ok(Index::of(subscriptions, matchers, limits, Some(format!("{hash:032x}"))))
+            Ok(Index::of(subscriptions, matchers, limits, Some(origin)))
         })
     }
 
@@ -193,8 +197,18 @@ impl Index {
     }
 
     #[getter]
-    fn content_hash(&self) -> Option<&str> {
-        self.content_hash.as_deref()
+    fn content_hash(&self) -> Option<String> {
+        self.origin.map(|origin| format!("{:032x}", origin.content_hash))
+    }
+
+    #[getter]
+    fn file_format(&self) -> Option<u32> {
+        self.origin.map(|origin| origin.format)
+    }
+
+    #[getter]
+    fn recompiled(&self) -> bool {
+        self.origin.is_some_and(|origin| origin.recompiled)
     }
 
     fn __len__(&self) -> usize {

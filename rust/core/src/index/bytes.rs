@@ -65,6 +65,11 @@ impl<'b> Reader<'b> {
         Reader { bytes }
     }
 
+    /// Whether everything has been read.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
     /// That many bytes.
     pub fn take(&mut self, count: usize) -> Read<&'b [u8]> {
         let (taken, rest) = self.bytes.split_at_checked(count).ok_or(CUT)?;

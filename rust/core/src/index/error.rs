@@ -1,5 +1,6 @@
 //! Errors of the index.
 
+use super::bytes::Malformed;
 use std::path::{Path, PathBuf};
 
 /// An index file that cannot be used.
@@ -11,7 +12,11 @@ pub struct IndexFormatError {
 }
 
 impl IndexFormatError {
-    pub(super) fn new(path: &Path, reason: String) -> Self {
+    pub(crate) fn damaged(path: &Path, reason: Malformed) -> Self {
+        Self::new(path, format!("is damaged: {reason}; restore it from a backup or build it again"))
+    }
+
+    pub(crate) fn new(path: &Path, reason: String) -> Self {
         IndexFormatError { path: path.to_owned(), reason }
     }
 }

@@ -11,7 +11,9 @@ const BETWEEN: char = '\u{3}';
 
 /// The prefixes of a subscription as one text; none if it has none.
 pub(super) fn bindings_text(namespaces: &[(&str, &str)]) -> Option<String> {
-    let texts: Vec<&str> = namespaces.iter().flat_map(|(prefix, uri)| [*prefix, *uri]).collect();
+    // No query can spell such a prefix, and it would shift the bindings after it.
+    let usable = namespaces.iter().filter(|(prefix, _)| !prefix.contains(BETWEEN));
+    let texts: Vec<&str> = usable.flat_map(|(prefix, uri)| [*prefix, *uri]).collect();
     (!texts.is_empty()).then(|| texts.join(&BETWEEN.to_string()))
 }
 

@@ -12,6 +12,7 @@ mod choice;
 mod columns;
 mod computed;
 mod error;
+pub mod file;
 mod freeze;
 pub mod groups;
 pub mod image;
@@ -23,7 +24,6 @@ pub(crate) mod parallel;
 mod postings;
 mod rows;
 mod segment;
-pub mod stored;
 mod templates;
 mod zones;
 
@@ -35,7 +35,7 @@ pub use segment::{ANY_STREAM, Filter, Segment, Signature, View};
 pub use zones::{ZONE_ROWS, Zones};
 
 use crate::population::{self, CapacityError, SnapshotSegment};
-use std::path::Path;
+use std::sync::Arc;
 
 /// A population of filters.
 pub type Population = population::Population<Segment>;
@@ -71,28 +71,26 @@ impl population::Segment for Segment {
 }
 
 impl Population {
-    /// Opens a saved population, see [`Segment::open`].
+    /// The filters of a file that has the current [`image::LAYOUT`], used in place.
     ///
     /// # Errors
-    /// If the file is not a sound index of this version.
-    pub fn open(path: &Path, verify: bool) -> Result<Population, IndexFormatError> {
-        Segment::open(path, verify).map(Population::of)
+    /// If the file is damaged.
+    pub fn open(file: file::IndexFile) -> Result<Population, IndexFormatError> {
+        let path = file.path().to_owned();
+        let segment = image::Image::open(file).and_then(Segment::read);
+        segment.map(Population::of).map_err(|reason| IndexFormatError::damaged(&path, reason))
     }
 }
 
 impl Snapshot {
-    /// Writes it to one file, atomically, with an attachment; returns the checksum of its content.
+    /// Its live subscriptions as one segment.
     ///
     /// # Errors
-    /// Those of the file system; of kind `FileTooLarge` if it outgrew what one segment can number.
-    pub fn save(&self, path: &Path, attachment: &[u8]) -> std::io::Result<u128> {
+    /// If they are more than one segment can number.
+    pub fn merged(&self) -> Result<Arc<Segment>, CapacityError> {
         match &self.segments[..] {
-            [part] if part.removed.count() == 0 => part.segment.image().save(path, attachment),
-            parts => {
-                let merged = <Segment as population::Segment>::merge(parts)
-                    .map_err(|error| std::io::Error::new(std::io::ErrorKind::FileTooLarge, error))?;
-                merged.image().save(path, attachment)
-            }
+            [part] if part.removed.count() == 0 => Ok(part.segment.clone()),
+            parts => <Segment as population::Segment>::merge(parts).map(Arc::new),
         }
     }
 }

@@ -4,7 +4,6 @@ use super::access::accesses;
 use super::bytes::{Malformed, Read};
 use super::columns::{Comparand, Comparands, Value};
 use super::computed::Computed;
-use super::error::IndexFormatError;
 use super::image::{Image, Section};
 use super::labels::bindings;
 use super::zones::Zones;
@@ -15,7 +14,6 @@ use crate::xpath::ast::{Cell, ConstantRef, ExprId, Query};
 use crate::xpath::symbols::{NameTest, SymbolTable, Symbols};
 use bytemuck::{Pod, Zeroable};
 use std::ops::Range;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -87,20 +85,11 @@ impl Segment {
         Segment::read(image).expect("what was just written can be read")
     }
 
-    fn read(image: Image) -> Read<Segment> {
+    pub(super) fn read(image: Image) -> Read<Segment> {
         let symbols = read_symbols(image.section(Section::Symbols))?;
         let texts = |section| Ok(read_texts(image.section(section))?.into_iter().map(Box::from).collect());
         let (streams, prefixes) = (texts(Section::Streams)?, texts(Section::Prefixes)?);
         Ok(Segment { number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed), image, symbols, streams, prefixes })
-    }
-
-    /// Opens a saved segment by memory map, see [`Image::open`].
-    ///
-    /// # Errors
-    /// If the file is not a sound index of this version.
-    pub fn open(path: &Path, verify: bool) -> Result<Segment, IndexFormatError> {
-        Segment::read(Image::open(path, verify)?)
-            .map_err(|Malformed(reason)| IndexFormatError::new(path, format!("is damaged: {reason}")))
     }
 
     /// The image.
@@ -138,7 +127,7 @@ impl Segment {
     }
 
     /// The number of the prefixes that a subscription was written with; 0 for none.
-    pub(super) fn prefix_number(&self, subscription: u32) -> u32 {
+    pub(crate) fn prefix_number(&self, subscription: u32) -> u32 {
         let numbers = self.image.section::<u32>(Section::SubscriptionPrefixes);
         numbers.get(subscription as usize).copied().unwrap_or(0)
     }

@@ -200,7 +200,7 @@ impl Work<'_, '_> {
     fn is_joined(&self) -> bool {
         let namespaces: Vec<(&str, &str)> =
             self.subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let limits = QueryLimits { length_bytes: usize::MAX, ..QueryLimits::default() };
+        let limits = QueryLimits::STORED;
         let Ok(parsed) = parse(&self.subscription.query, &StaticContext { namespaces: &namespaces, limits }) else {
             return false;
         };

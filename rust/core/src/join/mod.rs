@@ -27,7 +27,6 @@ pub mod sets;
 mod shared;
 mod slab;
 pub mod state;
-pub mod store;
 pub mod time;
 mod trie;
 mod tuple;

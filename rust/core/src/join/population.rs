@@ -143,6 +143,11 @@ impl Population {
         }
     }
 
+    /// The same population, with other limits for the queries added from now on.
+    pub fn with_limits(self, limits: QueryLimits) -> Population {
+        Population { limits, ..self }
+    }
+
     /// What patterns and queries are made of.
     pub fn parts(&self) -> &Parts {
         &self.parts

@@ -6,7 +6,7 @@
 use super::names::{Name, Names};
 use super::population::Population;
 use super::publish::Message;
-use super::state::State;
+use super::state::{State, name_hash};
 use super::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use super::witnesses::{Binding, RootText, UnitWitness, Witness, Witnesses};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 const MAGIC: &[u8; 8] = b"SDXJOIN2";
+/// The same content, without a checksum before it.
 const UNCHECKED: &[u8; 8] = b"SDXJOIN1";
 const CHECKSUM_BYTES: usize = 16;
 
@@ -223,14 +224,15 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
 
 /// What [`save`] wrote behind the checksum.
 fn checked(bytes: &[u8]) -> Read<&[u8]> {
-    if bytes.starts_with(UNCHECKED) {
-        return Err(Malformed(
-            "this state of joins was saved by an earlier version, without a checksum: begin without it, and publish the \
-             documents again that are still to join",
-        ));
+    if let Some(content) = bytes.strip_prefix(UNCHECKED) {
+        return Ok(content);
     }
     let Some(rest) = bytes.strip_prefix(MAGIC) else {
-        return Err(Malformed("this is no saved state of joins (its first bytes are not \"SDXJOIN2\")"));
+        return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
+            "this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it"
+        } else {
+            "this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)"
+        }));
     };
     match rest.split_at_checked(CHECKSUM_BYTES) {
         Some((checksum, content)) if xxh3_128(content).to_le_bytes() == checksum => Ok(content),
@@ -238,13 +240,24 @@ fn checked(bytes: &[u8]) -> Read<&[u8]> {
     }
 }
 
+/// Why a saved state cannot be restored.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// It is foreign, from a newer release, or fails its checksum.
+    #[error("{0}")]
+    Header(Malformed),
+    /// Its content is inconsistent.
+    #[error("the saved state of joins is damaged: {0}")]
+    Damaged(#[from] Malformed),
+}
+
 /// Puts what [`save`] wrote into an empty state. Subscriptions that were there when it was saved go on; others join
 /// documents that come from now on.
 ///
 /// # Errors
 /// For bytes that it did not write.
-pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> Read<()> {
-    let mut reader = Reader::new(checked(bytes)?);
+pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> Result<(), RestoreError> {
+    let mut reader = Reader::new(checked(bytes).map_err(RestoreError::Header)?);
     let version = reader.large()?;
     let clock = reader.option(Reader::signed)?;
     let known = reader.list(|reader| {
@@ -256,6 +269,8 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let stream = reader.option(Reader::text)?;
         Ok((time, stream.map(Arc::from), Arc::from(reader.text()?)))
     })?;
+    let has_all_subscriptions =
+        known.iter().all(|(id, identity, _)| population.find(id).is_some_and(|found| found.identity() == *identity));
     let since: HashMap<&str, (&[u8], u64), FixedState> =
         known.into_iter().map(|(id, identity, since)| (id, (identity, since))).collect();
     let mut names = Names::new(population);
@@ -263,6 +278,10 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     let name = |reader: &mut Reader<'_>| -> Read<Name> { reader.take(32)?.try_into().map_err(|_| Malformed("a name")) };
     let by_name: HashMap<Name, u32, FixedState> = parts.sources.iter().map(|(id, _)| (names.source(id), id)).collect();
     let sources = reader.list(|reader| Ok(by_name.get(&name(reader)?).copied()))?;
+    // Tuples of an unknown source are dropped, which is right only if a subscription is gone.
+    if has_all_subscriptions && sources.contains(&None) {
+        return Err(Malformed("it holds documents for a pattern that none of its subscriptions has").into());
+    }
     let by_name: HashMap<Name, u32, FixedState> =
         parts.definitions.iter().map(|(id, _)| (names.definition(id), id)).collect();
     let definitions = reader.list(|reader| Ok(by_name.get(&name(reader)?).copied()))?;
@@ -285,13 +304,13 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let (version, time, until) = (reader.large()?, reader.signed()?, reader.signed()?);
         let mut unit_parts: SmallVec<[Part; 1]> = SmallVec::new();
         for _ in 0..reader.length()? {
-            let (document, root, name) = (reader.small()?, reader.small()?, reader.large()?);
+            let (document, root, _name) = (reader.small()?, reader.small()?, reader.large()?);
             let text = reader.option(read_text)?;
             let entry = entered.get_mut(document as usize).ok_or(Malformed("a number leads nowhere"))?;
-            let document = *entry.get_or_insert_with(|| {
-                let (stream, id, time) = &documents[document as usize];
-                state.enter_named(stream.clone(), id.clone(), *time)
-            });
+            let (stream, id, time) = &documents[document as usize];
+            // The saved hash may be that of another platform or library version.
+            let name = name_hash(stream.as_deref(), id);
+            let document = *entry.get_or_insert_with(|| state.enter_named(stream.clone(), id.clone(), *time));
             unit_parts.push(Part { document, root, text, name });
         }
         let bindings = reader.list(|reader| {
@@ -316,12 +335,15 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
             && bindings.iter().all(|binding| (binding.parent as usize) < bindings.len())
             && cells.iter().all(|cell| (cell.binding as usize) < bindings.len());
         if !is_sound {
-            return Err(Malformed("a tuple refers to nothing"));
+            return Err(Malformed("a tuple refers to nothing").into());
         }
         if let Some(source) = source {
             let made = state.restored(population, source, version, time, unit_parts, bindings, cells);
             state.keep_until(population, made, until);
         }
+    }
+    if !reader.is_empty() {
+        return Err(Malformed("more bytes follow its end").into());
     }
     for document in entered.into_iter().flatten() {
         state.leave(document);

@@ -3,12 +3,11 @@
 use super::joins::Joins;
 use super::population::Population;
 use super::publish::{Message, Outcome, Wanted, publish};
-use super::saved::{restore, save};
+use super::saved::{RestoreError, restore, save};
 use super::state::{Settings, State};
 use super::time::Clocks;
 use super::witnesses::{Published, Witnesses, witnesses};
 use crate::document::{Document, DocumentError, Limits};
-use crate::index::bytes::Read;
 use crate::matcher::{DocumentInput, process_documents};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -224,7 +223,7 @@ impl Session {
     ///
     /// # Errors
     /// For bytes that [`Self::save`] did not write; nothing has changed then.
-    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Read<()> {
+    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<(), RestoreError> {
         let mut state = self.lock();
         let mut fresh = State::new(state.settings().clone());
         let mut change = joins.change();

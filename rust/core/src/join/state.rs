@@ -580,7 +580,7 @@ impl State {
 }
 
 /// A hash of a document's stream and id; never zero.
-fn name_hash(stream: Option<&str>, id: &str) -> u64 {
+pub(super) fn name_hash(stream: Option<&str>, id: &str) -> u64 {
     FixedState::with_seed(0).hash_one((stream, id)).max(1)
 }
 

@@ -13,7 +13,7 @@ mod saved;
 pub use condition::{Condition, Wanted, wanted};
 pub use decompose::{Decomposed, decompose};
 pub use register::{Given, Language, Refusal, Refused, said};
-pub use saved::OpenError;
+pub use saved::{Loading, Origin};
 
 use crate::index;
 use crate::join::{self, Joins};

@@ -13,7 +13,6 @@ mod necessary;
 pub mod plan;
 pub mod results;
 pub mod segment;
-pub mod store;
 pub mod value;
 pub mod walk;
 

@@ -119,8 +119,7 @@ impl Subscriber {
     /// Its query, parsed once more.
     pub(super) fn module(&self) -> Module {
         let namespaces: Vec<(&str, &str)> = self.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        // It has passed the limits that there were.
-        let limits = QueryLimits { length_bytes: usize::MAX, depth: usize::MAX, cells: usize::MAX };
+        let limits = QueryLimits::STORED;
         parse(&self.query, &StaticContext { namespaces: &namespaces, limits }).expect("a query that was parsed before")
     }
 

@@ -27,6 +27,12 @@ pub struct QueryLimits {
     pub cells: usize,
 }
 
+impl QueryLimits {
+    /// For queries that were accepted before, under any settings. Settings allow a depth of 1,000; the rest is room for
+    /// the parentheses of decompiled filters.
+    pub const STORED: QueryLimits = QueryLimits { length_bytes: usize::MAX, depth: 4096, cells: usize::MAX };
+}
+
 impl Default for QueryLimits {
     fn default() -> Self {
         QueryLimits { length_bytes: 1 << 20, depth: 200, cells: 1 << 18 }
