@@ -23,7 +23,7 @@ from sardonyx import _core, compat, durable, payloads, tabular
 from sardonyx.batches import batches_of
 from sardonyx.compat.members import OldBroker
 from sardonyx.compat.settings import old_schema
-from sardonyx.errors import SardonyxError, SettingsError, UnknownSubscriptionError, from_core
+from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, UnknownSubscriptionError, from_core
 from sardonyx.explanation import Explanation
 from sardonyx.joins.session import JoinSession, sharing, to_microseconds
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
@@ -134,8 +134,9 @@ class Broker(OldBroker):
         """Open an index that `save` wrote; it is mapped into memory, which takes milliseconds.
 
         With `verify`, the hash of the whole file is checked first. If the settings have no `dtd`, the index keeps the
-        one that it was saved with. Raises `IndexFormatError` if the file is not an index, is cut off or damaged, or
-        cannot be opened.
+        one that it was saved with. Files of earlier releases open too, and are never changed; one with an outdated
+        layout is compiled again in memory. Query limits apply to later registrations only. Raises `IndexFormatError` if
+        the file is not an index, is truncated, damaged or from a newer release, or cannot be opened.
         """
         settings = BrokerSettings.from_environment() if settings is None else settings
         limits = settings.limits
@@ -616,7 +617,7 @@ class Broker(OldBroker):
         """Continue with the state of joins that `save_state` wrote.
 
         Subscriptions that were there with the same query join the documents of that time; others join those published
-        from now on. Raises `IndexFormatError` if the file is not a saved state.
+        from now on. Raises `IndexFormatError` if the file is not a saved state, is damaged, or is from a newer release.
 
         >>> import tempfile, pathlib
         >>> query = "//order->o[sku->a] JOIN{a = b, 1 h} //ship->s[sku->b]"
@@ -633,7 +634,10 @@ class Broker(OldBroker):
         """
         with open(path, "rb") as file:
             saved = file.read()
-        self._session.state.restore(self._index, saved)
+        try:
+            self._session.state.restore(self._index, saved)
+        except IndexFormatError as error:
+            raise IndexFormatError(f"state file '{os.fspath(path)}': {error.message}") from None
         self._has_joined = self._session.state.watermark_us is not None
 
     def stats(self) -> dict[str, int]:

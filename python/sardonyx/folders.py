@@ -106,4 +106,4 @@ def numbered(folder: Path, prefix: str, suffix: str) -> list[tuple[int, Path]]:
     """
     name = re.compile(rf"{re.escape(prefix)}-(0|[1-9][0-9]*){re.escape(suffix)}")
     found = ((int(match[1]), path) for path in folder.glob("*") if (match := name.fullmatch(path.name)))
-    return sorted(found, reverse=True)
+    return sorted(((number, path) for number, path in found if path.is_file()), reverse=True)

@@ -14,6 +14,7 @@ from rich.text import Text
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common, plots
+from sardonyx.subscriptions import is_index
 from sardonyx.compat.cli import json_line
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ def build(
       sardonyx index build -s base.sdx -s more.jsonl -o new.sdx
     """
     with common.failures():
+        _check_output(output, [*(source for source in sources if not is_index(source)), *([dtd] if dtd else [])])
         settings = common.settings_from(limits=limits, dtd=dtd)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings)
         population.broker.compact()
@@ -83,6 +85,16 @@ def build(
             f"{len(report.refused):,} refused: {output}, {size:,} bytes, hash {digest}"
         )
     context.exit(codes.REFUSED if report.refused else codes.FOUND)
+
+
+def _check_output(output: Path, inputs: Sequence[str | Path]) -> None:
+    """Refuse to replace an input file, or a file of subscriptions in an input folder."""
+    if not output.exists():
+        return
+    for given in filter(os.path.exists, inputs):
+        if output.samefile(given) or (not is_index(output) and output.resolve().is_relative_to(Path(given).resolve())):
+            message = f"{output} is an input and would be overwritten; name another file, such as {output.stem}.sdx"
+            raise click.BadParameter(message, param_hint="--output")
 
 
 @index.command()
@@ -121,7 +133,7 @@ def _drawable(_context: click.Context, parameter: click.Parameter, plot: Path | 
     type=click.Path(dir_okay=False, path_type=Path),
     callback=_drawable,
     metavar="FILE",
-    help="Draw groups and parts to a .png or .svg file as well. Needs the extra: pip install 'sardonyx[plots]'.",
+    help="Draw groups and parts to a .png or .svg file as well. Needs the extra plots.",
 )
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path), metavar="FILE")
 def info(file: Path, as_json: bool, plot: Path | None) -> None:

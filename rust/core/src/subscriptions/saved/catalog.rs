@@ -145,7 +145,11 @@ pub(super) fn filters(catalog: &[u8]) -> Read<Entries> {
 }
 
 fn decompress(frame: &[u8]) -> Read<Vec<u8>> {
-    zstd::decode_all(frame).map_err(|_| Malformed("its catalog of subscriptions cannot be decompressed"))
+    let mut content = Vec::new();
+    zstd::Decoder::with_buffer(frame)
+        .and_then(|mut decoder| io::Read::read_to_end(&mut decoder, &mut content))
+        .map_err(|_| Malformed("its catalog of subscriptions cannot be decompressed"))?;
+    Ok(content)
 }
 
 struct FrameReader<'b>(Reader<'b>);
