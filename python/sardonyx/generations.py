@@ -4,12 +4,21 @@ A directory holds immutable files `index-<generation>-<hash>.sdx` and a pointer 
 *pins* a generation for each batch, durably and before the batch runs; a batch that is replayed after a crash finds its
 pin and gives the same answers, whatever has been published meanwhile. Publishing, pinning and cleaning take turns under
 one lock of the directory, so that no file vanishes between its choice and its pin.
+
+Each checkpoint registers in `users/`, with the files that it has pinned, for hosts that cannot see the checkpoint.
+Other files in the directory are left alone. Directories and checkpoints are local or mounted: every function raises
+`SettingsError` for a URI other than `file:`.
 """
 
 from __future__ import annotations
 
 import hashlib
+import logging
+import os
+import re
+import socket
 import uuid
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -18,12 +27,28 @@ from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.durable import file_lock, fsync_path, read_json, write_json
 from sardonyx.errors import GenerationError
+from sardonyx.locations import local_path
 
-__all__ = ["Generation", "clean", "current", "is_published", "pin", "pinned", "publish_generation", "unpin"]
+__all__ = [
+    "Generation",
+    "clean",
+    "current",
+    "is_published",
+    "pin",
+    "pinned",
+    "pinned_batches",
+    "publish_generation",
+    "unpin",
+]
 
 POINTER = "current"
 PINS = "sardonyx-pins"
 USERS = "users"
+
+_INDEX = re.compile(r"index-([0-9]+)-[0-9a-f]{16}\.sdx")
+_REGISTRATION = re.compile(r"[0-9a-f]{16}\.json")
+_POINTER_KEYS = ("generation", "content_hash", "file", "subscriptions", "source_digest")
+_LOG = logging.getLogger("sardonyx")
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +96,11 @@ def publish_generation(
     """Save an index into the directory and make it the current generation.
 
     The pointer moves only when the file is whole and on the disk, so that a reader sees the former generation or this
-    one. An index with the content of the current generation keeps that generation's number and file.
+    one. An index with the content of the current generation keeps that generation's number and file. Raises
+    `GenerationError` if the directory has a `current` that is not such a pointer.
     """
-    root = Path(directory).resolve()
+    root = _root(directory)
+    _read_current(root)  # refuse before writing anything
     root.mkdir(parents=True, exist_ok=True)
     aside = root / f".new-{uuid.uuid4().hex}.sdx"
     try:
@@ -102,12 +129,14 @@ def publish_generation(
 
 def is_published(directory: str | Path) -> bool:
     """Whether a directory holds published generations."""
-    return (Path(directory) / POINTER).is_file()
+    root = _root(directory)
+    # Beside index files, an unreadable pointer is a damaged one, which `current` reports.
+    return (root / POINTER).is_file() and bool(_read_own(root / POINTER, *_POINTER_KEYS) or _index_files(root))
 
 
 def current(directory: str | Path) -> Generation:
     """The generation that the pointer names; raises `GenerationError` where nothing has been published."""
-    generation = _read_current(Path(directory).resolve())
+    generation = _read_current(_root(directory))
     if generation is None:
         raise GenerationError(f"{directory} holds no published index; publish_generation(index, directory) makes one")
     return generation
@@ -118,13 +147,13 @@ def pin(directory: str | Path, checkpoint: str | Path, batch_id: int) -> Generat
 
     Raises `GenerationError` where nothing has been published, or the pinned file is gone.
     """
-    root, home = Path(directory).resolve(), Path(checkpoint).resolve()
+    root, home = _root(directory), _home(checkpoint)
     place = home / PINS / f"{batch_id}.json"
     with _turn(root):
         value = read_json(place)
         if value is None:
-            _register_user(root, home)
             chosen = current(root)
+            _register(root, home, chosen)
             write_json(place, chosen._to_json())
         else:
             chosen = Generation._from_json(value, root)
@@ -138,13 +167,18 @@ def pin(directory: str | Path, checkpoint: str | Path, batch_id: int) -> Generat
 
 def pinned(directory: str | Path, checkpoint: str | Path, batch_id: int) -> Generation | None:
     """What a batch was pinned to; None if it was not, or no longer is."""
-    value = read_json(Path(checkpoint).resolve() / PINS / f"{batch_id}.json")
-    return None if value is None else Generation._from_json(value, Path(directory).resolve())
+    value = read_json(_home(checkpoint) / PINS / f"{batch_id}.json")
+    return None if value is None else Generation._from_json(value, _root(directory))
+
+
+def pinned_batches(checkpoint: str | Path) -> list[int]:
+    """The batches that have a pin, in ascending order."""
+    return sorted(batch_id for batch_id, _ in _pins(_home(checkpoint)))
 
 
 def unpin(checkpoint: str | Path, before_batch: int) -> None:
     """Forget the pins of the batches before the given one, which cannot be replayed any more."""
-    for batch_id, place in _pins(Path(checkpoint).resolve()):
+    for batch_id, place in _pins(_home(checkpoint)):
         if batch_id < before_batch:
             place.unlink(missing_ok=True)
 
@@ -152,52 +186,126 @@ def unpin(checkpoint: str | Path, before_batch: int) -> None:
 def clean(directory: str | Path, keep: int = 2) -> list[str]:
     """Delete index files that are neither among the newest `keep` nor current nor pinned; returns their names.
 
-    Pins are found through every checkpoint that ever pinned a generation of this directory and still exists.
+    The pins of a checkpoint that this host cannot see still count, unless it was on this host and has been deleted.
+    To release those of a retired stream, delete its file in `users/`. Raises what `current` raises.
     """
-    root = Path(directory).resolve()
+    root = _root(directory)
+    current(root)  # refuse before creating the lock file
     with _turn(root):
         wanted = {Path(current(root).path).name} | _pinned_files(root)
-        files = sorted(root.glob("index-*-*.sdx"), key=lambda file: int(file.name.split("-")[1]))
-        wanted.update(file.name for file in files[max(0, len(files) - keep) :])
-        doomed = [file for file in files if file.name not in wanted]
-        for file in doomed:
-            file.unlink()
-            (root / f"refused-{file.name.split('-')[1]}.json").unlink(missing_ok=True)
-        return [file.name for file in doomed]
+        files = _index_files(root)
+        doomed = [(number, name) for number, name in files[: max(0, len(files) - keep)] if name not in wanted]
+        for number, name in doomed:
+            (root / name).unlink()
+            if _read_own(refused := root / f"refused-{number}.json", "refused"):
+                refused.unlink()
+        return [name for _, name in doomed]
+
+
+def _root(directory: str | Path) -> Path:
+    return local_path(directory, "the directory of generations").resolve()
+
+
+def _home(checkpoint: str | Path) -> Path:
+    return local_path(checkpoint, "checkpoint").resolve()
 
 
 def _turn(root: Path) -> Any:
     return file_lock(root / ".lock")
 
 
+def _read_own(file: Path, *keys: str) -> dict[str, Any] | None:
+    """A JSON object with these keys; `None` if the file is missing or holds anything else."""
+    try:
+        value = read_json(file)
+    except (ValueError, IsADirectoryError, NotADirectoryError):
+        return None
+    return value if isinstance(value, dict) and all(key in value for key in keys) else None
+
+
 def _read_current(root: Path) -> Generation | None:
-    value = read_json(root / POINTER)
-    return None if value is None else Generation._from_json(value, root)
+    if not os.path.lexists(root / POINTER):
+        return None
+    value = _read_own(root / POINTER, *_POINTER_KEYS)
+    if value is None:
+        raise GenerationError(
+            f"{root / POINTER} is not a pointer to a generation: use another directory, or, if it is a damaged "
+            "pointer, delete it and publish again"
+        )
+    return Generation._from_json(value, root)
 
 
-def _register_user(root: Path, checkpoint: Path) -> None:
-    name = hashlib.sha256(str(checkpoint).encode("utf-8", "surrogatepass")).hexdigest()[:16]
-    place = root / USERS / f"{name}.json"
-    if not place.exists():
-        write_json(place, {"checkpoint": str(checkpoint)})
+def _index_files(root: Path) -> list[tuple[int, str]]:
+    return sorted((int(found[1]), found[0]) for found in map(_INDEX.fullmatch, os.listdir(root)) if found)
+
+
+def _register(root: Path, checkpoint: Path, chosen: Generation) -> None:
+    """Record a checkpoint and the files that it needs, before it pins `chosen`."""
+    if os.path.lexists(root / USERS) and not (root / USERS).is_dir():
+        raise GenerationError(f"{root / USERS} is a file, where streams register: publish to another directory")
+    # Two hosts may have different checkpoints at the same path.
+    identity = _identity(checkpoint)
+    if identity is None:
+        identity = uuid.uuid4().hex
+        write_json(checkpoint / PINS / "identity", {"id": identity})
+    place, name = _registration(root, f"{checkpoint}{identity}"), Path(chosen.path).name
+    where = {"checkpoint": str(checkpoint), "id": identity, "volume": _volume(checkpoint)}
+    known = _read_own(place, "files")
+    if known is None or name not in known["files"] or known["volume"] != where["volume"]:
+        write_json(place, {**where, "files": sorted({name, *_files_of(checkpoint)})})
+        _registration(root, str(checkpoint)).unlink(missing_ok=True)  # as earlier releases named it
+
+
+def _registration(root: Path, key: str) -> Path:
+    return root / USERS / f"{hashlib.sha256(key.encode('utf-8', 'surrogatepass')).hexdigest()[:16]}.json"
+
+
+def _identity(checkpoint: Path) -> str | None:
+    return (_read_own(checkpoint / PINS / "identity", "id") or {}).get("id")
+
+
+def _volume(path: Path) -> str:
+    """The host and the file system that a path is on, or would be on."""
+    existing = next(place for place in (path, *path.parents) if place.exists())
+    return f"{socket.gethostname()}:{existing.stat().st_dev}"
 
 
 def _pins(checkpoint: Path) -> list[tuple[int, Path]]:
-    return [(int(place.stem), place) for place in (checkpoint / PINS).glob("*.json") if place.stem.isdigit()]
+    try:
+        places = list((checkpoint / PINS).iterdir())  # `glob` would hide a `PermissionError`
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    return [(int(place.stem), place) for place in places if place.suffix == ".json" and place.stem.isdigit()]
+
+
+def _files_of(checkpoint: Path) -> set[str]:
+    return {value["file"] for _, place in _pins(checkpoint) if (value := read_json(place)) is not None}
 
 
 def _pinned_files(root: Path) -> set[str]:
-    names: set[str] = set()
-    for user in (root / USERS).glob("*.json"):
-        found = read_json(user)
-        if found is None:
+    """The files that any checkpoint may need; removes the registrations of deleted checkpoints."""
+    # A stream's own directory is inside its checkpoint, and moves with it.
+    enclosing = _files_of(root.parent)
+    names = set(enclosing)
+    for place in list((root / USERS).iterdir()) if (root / USERS).is_dir() else ():
+        user = _read_own(place, "checkpoint") if _REGISTRATION.fullmatch(place.name) else None
+        if user is None:
             continue
-        checkpoint = Path(found["checkpoint"])
-        if not checkpoint.exists():
-            user.unlink(missing_ok=True)
-            continue
-        for _, place in _pins(checkpoint):
-            value = read_json(place)
-            if value is not None:
-                names.add(value["file"])
+        checkpoint = Path(user["checkpoint"])
+        with suppress(PermissionError):
+            if _identity(checkpoint) == user["id"] if "id" in user else (checkpoint / PINS).is_dir():
+                names |= _files_of(checkpoint)
+                continue
+            if user.get("volume") == _volume(checkpoint):
+                place.unlink()
+                continue
+        if "files" in user:
+            names.update(user["files"])
+        elif not enclosing:
+            _LOG.warning(
+                "keeping all generations: this host cannot see the pins of %s; if that stream is retired, delete %s",
+                checkpoint,
+                place,
+            )
+            names.update(name for _, name in _index_files(root))
     return names

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import itertools
+import json
 import shutil
 import threading
+from pathlib import Path
 
 import pytest
 
 from sardonyx import Broker
-from sardonyx.errors import GenerationError
-from sardonyx.generations import clean, current, pin, publish_generation, unpin
+from sardonyx.errors import GenerationError, SettingsError
+from sardonyx.generations import clean, current, is_published, pin, publish_generation, unpin
 
 
 def broker(*queries: str) -> Broker:
@@ -104,3 +106,68 @@ def test_pinning_and_cleaning_race_without_losing_a_pinned_file(tmp_path):
     noise.join(60)
     assert not failures
     assert not any(thread.is_alive() for thread in [noise, *threads])
+
+
+def test_a_uri_is_not_taken_for_a_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    uri = "viewfs://lake/generations"
+    for call in (current, clean, is_published, lambda given: publish_generation(broker("/a"), given)):
+        with pytest.raises(SettingsError, match="generations must be a local path"):
+            call(uri)
+    with pytest.raises(SettingsError, match="checkpoint must be a local path"):
+        pin("store", uri, 0)
+    assert list(tmp_path.iterdir()) == []
+    assert publish_generation(broker("/a"), (tmp_path / "a b").as_uri()) == current("a b")
+
+
+@pytest.mark.parametrize("content", [b"release 7", b"null", b'{"file": "x"}', b"\xff", b""])
+def test_a_foreign_file_named_current_is_not_replaced(tmp_path, content):
+    (tmp_path / "current").write_bytes(content)
+    assert not is_published(tmp_path)
+    for call in (clean, lambda given: publish_generation(broker("/a"), given)):
+        with pytest.raises(GenerationError, match="not a pointer"):
+            call(tmp_path)
+    assert {file.name: file.read_bytes() for file in tmp_path.iterdir()} == {"current": content}
+
+
+def test_cleaning_leaves_foreign_files(tmp_path):
+    store = tmp_path / "store"
+    first = publish_generation(broker("/a"), store)
+    foreign = dict.fromkeys(
+        ["index-a-b.sdx", "index-0-backup.sdx", f"refused-{first.number}.json", "users/a.json"], "x"
+    )
+    foreign["users/b.json"] = '{"checkpoint": "/nowhere"}'
+    (store / "users").mkdir()
+    for name, text in foreign.items():
+        (store / name).write_text(text)
+    publish_generation(broker("/b"), store)
+    pin(store, tmp_path / "checkpoint", 0)
+    assert clean(store, keep=1) == [Path(first.path).name]
+    assert {name: (store / name).read_text() for name in foreign} == foreign
+
+
+@pytest.mark.parametrize("same_path_here", [False, True])
+def test_pins_on_another_host_count(tmp_path, monkeypatch, same_path_here):
+    store, checkpoint = tmp_path / "store", tmp_path / "checkpoint"
+    publish_generation(broker("/a"), store)
+    with monkeypatch.context() as other:
+        other.setattr("socket.gethostname", lambda: "another-host")
+        needed = pin(store, checkpoint, 0)
+    shutil.rmtree(checkpoint)
+    unused, _ = (publish_generation(broker(query), store) for query in ("/b", "/c"))
+    if same_path_here:
+        pin(store, checkpoint, 0)
+    assert clean(store, keep=1) == [Path(unused.path).name]
+    assert Path(needed.path).exists()
+
+
+def test_an_unseen_checkpoint_of_an_earlier_release_keeps_everything(tmp_path, caplog):
+    for query in ("/a", "/b"):
+        publish_generation(broker(query), tmp_path)
+    registration = tmp_path / "users" / "0123456789abcdef.json"
+    registration.parent.mkdir()
+    registration.write_text(json.dumps({"checkpoint": str(tmp_path / "unmounted")}))
+    assert clean(tmp_path, keep=1) == []
+    assert f"delete {registration}" in caplog.text
+    registration.unlink()
+    assert len(clean(tmp_path, keep=1)) == 1
