@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from importlib.resources import as_file, files
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import yaml
 
@@ -15,6 +17,7 @@ from sardonyx import BrokerSettings, Document, _core
 from sardonyx.cli import main
 from sardonyx.settings import JoinSettings
 from sardonyx.spark import dead_letter_rows, notification_rows
+from sardonyx.spark.demo import has_results
 from sardonyx.subscriptions import open_broker
 
 REPORTS = {"raised-flags", "signals", "sky-report"}
@@ -29,6 +32,7 @@ def test_the_demonstration_shows_matches_results_and_dead_letters(spark, tmp_pat
     assert sections == list("123456")
 
     with as_file(files("sardonyx") / "demo") as data:
+        assert has_results(data, kept)
         settings = BrokerSettings(joins=JoinSettings(timestamps={"alerts": "/*/Who/Date"}))
         broker, report = open_broker(data / "subscriptions.yaml", settings)
         documents = [Document(path.name, path.read_bytes(), "alerts") for path in (data / "alerts").iterdir()]
@@ -70,3 +74,14 @@ def test_results_are_those_of_the_exact_evaluator(name):
     ]
     assert len(made) >= 15
     assert all(result == exact for result, exact in made)
+
+
+@pytest.mark.parametrize("name", ["matched/notes.txt", "matched/part-0.parquet", "joined/part-0.parquet", "joined"])
+def test_the_demo_replaces_only_its_own_results(tmp_path, name):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    table = pa.table({"document_id": ["invoice-7"]})
+    pq.write_table(table, tmp_path / name)
+    done = CliRunner().invoke(main, ["demo", "--keep", str(tmp_path)])
+    assert done.exit_code != 0
+    assert "is not the result of a demo" in done.output
+    assert pq.read_table(tmp_path / name) == table

@@ -18,6 +18,7 @@ from rich.text import Text
 
 from sardonyx.cli import common
 from sardonyx.cli.run import load_spark
+from sardonyx.locations import local_path
 from sardonyx.model import Document
 from sardonyx.subscriptions import open_broker
 
@@ -36,7 +37,7 @@ def demo(keep: Path | None) -> None:
 
     The alerts are messages that satellites sent in 2014 and 2018; one was cut off on purpose and one subscription has a
     mistake, to show dead letters. Three subscriptions are transformations, which make small reports of alerts, and one
-    is a join, of alerts about the same burst. Needs the extra: pip install 'sardonyx[spark]'.
+    is a join, of alerts about the same burst. Needs the extra: pip install '.[spark]'.
 
     \b
     Examples:
@@ -49,7 +50,9 @@ def demo(keep: Path | None) -> None:
         from sardonyx.spark import demo as pipeline
         from sardonyx.spark.session import local_session
 
-        results = keep if keep is not None else Path(scratch) / "results"
+        results = local_path(keep, "--keep") if keep is not None else Path(scratch) / "results"
+        if pipeline.has_results(data, results):
+            out.print(Text(f"Replacing the results of an earlier demo in {results}"))
         _head(out, "1. The pipeline: alerts -> one column more -> notifications")
         out.print(Syntax(inspect.getsource(pipeline.match_alerts), "python", background_color="default"))
         done = pipeline.run(local_session(), data, results)
