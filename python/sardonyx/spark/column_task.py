@@ -13,14 +13,25 @@ from pyspark.sql.types import StructType
 
 from sardonyx import _core
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type
-from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference, portions, row_bytes, structs, unreadable
+from sardonyx.spark.worker import (
+    OUTPUT_BYTES,
+    ROW_BYTES,
+    IndexReference,
+    portions,
+    row_bytes,
+    spans,
+    structs,
+    unreadable,
+)
 
 __all__ = ["ColumnTask", "MatchTask", "WitnessTask", "notification_columns"]
 
-_UNDECIDED = MATCHES["undecided"].dataType.elementType  # type: ignore[attr-defined]
+ROW_RESULT_BYTES = 128 * 1024 * 1024
+"""Bytes of results in the row of one document, unless `Limits.output_bytes` is larger. The JVM copies a row several
+times, and each subscription has its own copy of a shared result."""
 
-
-_DATED = ["payload", "document_id", "stream", "timestamp", "undated"]
+MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
+"""The same whatever the limits: Arrow strings and Spark rows end at 2 GiB."""
 
 
 class ColumnTask(Protocol):
@@ -49,26 +60,26 @@ class MatchTask:
             matches, errors = index.match_batch(documents.column("payload"), documents.column("stream"), threads=1)
             return pa.record_batch(matches), pa.record_batch(errors)
 
+        budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
         for arrays in columns:
             documents = pa.record_batch(list(arrays), names=["payload", "document_id", "stream"])
             for part, (matches, errors) in portions(documents, lambda part: _answer(part, ask), self.output_bytes):
-                yield from self._values(part, matches, errors)
+                yield from self._values(part, *_within_budget(matches, errors, budget))
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
         starts = _starts(documents.num_rows, matches)
         ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
         whole, undecided = _faults(documents.num_rows, errors)
-        first = 0
-        while first < documents.num_rows:
-            # At least one document, and all that follow within the bytes that are wanted.
-            last = max(first + 1, int(np.searchsorted(ends, ends[first] + self.output_bytes, "right")) - 1)
+        for first, last in spans(ends, self.output_bytes):
             within = matches.slice(starts[first], starts[last] - starts[first])
-            rows = pa.record_batch(notification_columns(documents.column("document_id"), within))
+            columns = notification_columns(documents.column("document_id"), within)
+            if "result" in columns:
+                columns["result"] = columns["result"].dictionary_decode()
+            rows = pa.record_batch(columns)
             notifications = _lists(starts[first : last + 1] - starts[first], rows, MATCHES["notifications"])
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
             yield pa.StructArray.from_arrays(parts, fields=list(arrow_type(MATCHES)))
-            first = last
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,11 +134,46 @@ class WitnessTask:
 
 
 def notification_columns(document_ids: pa.Array, matches: pa.RecordBatch) -> dict[str, pa.Array]:
-    """Of each match `subscription_id`, `notification_id` and, with transformations, `result`."""
-    columns = {name: matches.column(name).dictionary_decode() for name in matches.schema.names[1:]}
-    ids = document_ids.take(matches.column("document")).cast(pa.string())
-    columns["notification_id"] = pa.array(_core.notification_ids(ids, columns["subscription_id"]))
+    """Of each match `subscription_id`, `notification_id` and, with transformations, `result` (dictionary-encoded)."""
+    columns = {name: matches.column(name) for name in matches.schema.names[1:]}
+    subscriptions = columns["subscription_id"] = columns["subscription_id"].dictionary_decode()
+    # In slices, because each match takes a copy of its document's id, which can be long.
+    step = max(1, OUTPUT_BYTES // (pc.max(pc.binary_length(document_ids)).as_py() or 1))
+    hashes = []
+    for start in range(0, max(1, matches.num_rows), step):
+        ids = document_ids.take(matches.column("document").slice(start, step)).cast(pa.string())
+        hashes.append(pa.array(_core.notification_ids(ids, subscriptions.slice(start, step))))
+    columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
+
+
+def _within_budget(
+    matches: pa.RecordBatch, errors: pa.RecordBatch, budget: int
+) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+    """Turn the longest results of each document into errors, until the others have at most `budget` bytes."""
+    if "result" not in matches.schema.names:
+        return matches, errors
+    sizes, documents = row_bytes(matches, "result").to_numpy() - ROW_BYTES, matches.column("document").to_numpy()
+    if sizes.sum() <= budget:
+        return matches, errors
+    excess = np.zeros(matches.num_rows, dtype=bool)
+    for document in np.flatnonzero(np.bincount(documents, sizes) > budget):
+        rows = np.flatnonzero(documents == document)
+        keys = pa.table({"size": sizes[rows], "id": matches.column("subscription_id").take(rows).dictionary_decode()})
+        rows = rows[pc.sort_indices(keys, [("size", "ascending"), ("id", "ascending")]).to_numpy()]
+        excess[rows[np.cumsum(sizes[rows]) > budget]] = True
+    message = (
+        f"the results of this document exceed the {budget} bytes of one Spark row: raise limits.output_bytes (at most "
+        "1 GiB counts) with the executors' memory, or split the subscriptions"
+    )
+    dropped = matches.filter(excess)
+    letters = {
+        "document": dropped.column("document"),
+        "subscription_id": dropped.column("subscription_id").dictionary_decode(),
+        "kind": pa.repeat("cost_limit", dropped.num_rows),
+        "message": pa.repeat(message, dropped.num_rows),
+    }
+    return matches.filter(~excess), _with_errors(errors, pa.record_batch(letters))
 
 
 def _answer(documents: pa.RecordBatch, ask: Any) -> tuple[pa.RecordBatch, pa.RecordBatch]:
@@ -139,13 +185,18 @@ def _answer(documents: pa.RecordBatch, ask: Any) -> tuple[pa.RecordBatch, pa.Rec
     rows = pa.array(np.flatnonzero(usable), pa.uint32())
     found, errors = ask(documents.filter(usable))
     found, errors = (batch.set_column(0, "document", rows.take(batch["document"])) for batch in (found, errors))
+    return found, _with_errors(errors, refused)
+
+
+def _with_errors(errors: pa.RecordBatch, refused: pa.RecordBatch) -> pa.RecordBatch:
+    """The core's errors and further ones, which may lack columns, in the order of documents."""
     missing = [
         refused.column(field.name) if field.name in refused.schema.names else pa.nulls(refused.num_rows, field.type)
         for field in errors.schema
     ]
     letters = pa.record_batch([array.cast(field.type) for array, field in zip(missing, errors.schema, strict=True)],
                               schema=errors.schema)  # fmt: skip
-    return found, pa.concat_batches([errors, letters]).sort_by("document")
+    return pa.concat_batches([errors, letters]).sort_by("document")
 
 
 def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:

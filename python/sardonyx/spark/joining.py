@@ -13,6 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
+from pyspark.sql.types import DateType, StringType, TimestampNTZType, TimestampType
 
 from sardonyx import _core
 from sardonyx.joins.session import JOIN_ERRORS, sharing
@@ -21,8 +22,9 @@ from sardonyx.spark.column_task import WitnessTask, notification_columns
 from sardonyx.spark.column_udf import column_function
 from sardonyx.spark.columns import as_column, as_text
 from sardonyx.spark.join_state import DurableJoins, JoinEngine, witness_table
+from sardonyx.spark.joined_frame import ROWS, joined_frame
 from sardonyx.spark.population import given_joins, given_limits, prepare
-from sardonyx.spark.schemas import JOINED, arrow_type
+from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.shipping import ShippedIndex
 from sardonyx.spark.worker import structs
 
@@ -50,6 +52,7 @@ def join(
     documents that joins publish. `payload`, `document_id` and `stream` are those of a `Matcher`; `timestamp` is when a
     document happened. If there is none, and `JoinSettings.timestamps` does not find one, the document arrives now.
     Documents are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late.
+    Timestamps without a zone are UTC; to read them in the session's zone, cast the column to `timestamp`.
 
     It runs at once, not when you use its result. The driver holds the state of joins and their results, not the
     documents. Rows with an `error` are documents that could not be joined.
@@ -78,7 +81,7 @@ def join(
             rows += joined_rows(engine, chunk, engine.join(chunk, arrival_us))
     finally:
         parts.unpersist()
-    return _frame(documents, rows)
+    return joined_frame(documents.sparkSession, rows)
 
 
 def only_of_joins(joined: DataFrame) -> DataFrame:
@@ -118,10 +121,11 @@ class BatchJoins:
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
         rows += joined_rows(engine, witnesses, said)
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
-        return _frame(batch, rows)
+        return joined_frame(batch.sparkSession, rows)
 
 
-_SCHEMA = pa.schema(list(arrow_type(JOINED)))
+_ZONED = r":\d+:[\d.]+\s*[^\d.\s]"
+"""Text with a zone after its seconds, the only place where Spark accepts one."""
 
 
 def _witnesses(
@@ -136,21 +140,25 @@ def _witnesses(
     payload, document_id, stream, timestamp = columns
     task = WitnessTask(index.reference(), {"cost_limit": limits.cost_limit, **settings}, arrival_us)
     texts = as_text(document_id), as_text(stream)
-    happened = as_column(timestamp).try_cast("timestamp")
+    happened = _instant(documents, as_column(timestamp))
     undated = as_column(timestamp).isNotNull() & happened.isNull()
     apart = column_function(task)(as_column(payload), *texts, happened, undated)
     named = documents.select(texts[0].alias("document_id"), texts[1].alias("stream"), apart.alias("parts"))
     return named.select("document_id", "stream", "parts.*")
 
 
-def _frame(documents: DataFrame, rows: list[pa.RecordBatch]) -> DataFrame:
-    # Spark reads no further than the first empty batch, and makes nothing of no batch at all.
-    full = [batch for batch in rows if batch.num_rows]
-    return documents.sparkSession.createDataFrame(pa.Table.from_batches(full) if full else [], JOINED)
+def _instant(documents: DataFrame, timestamp: Column) -> Column:
+    """A column as timestamps, null where it holds none. Values without a zone are UTC, whatever the session's zone."""
+    kind = documents.select(timestamp).schema[0].dataType
+    if not isinstance(kind, StringType | DateType | TimestampNTZType):
+        return timestamp.try_cast(TimestampType())
+    text = timestamp.cast("string")
+    in_utc = sf.concat(text.try_cast(TimestampNTZType()).cast("string"), sf.lit("Z"))
+    return sf.when(text.rlike(_ZONED), text).otherwise(in_utc).try_cast(TimestampType())
 
 
 def _errors(parts: DataFrame) -> list[pa.RecordBatch]:
-    """Documents that cannot be joined, and joins that failed on one, as rows of `JOINED`."""
+    """Documents that cannot be joined, and joins that failed on one, as rows of `ROWS`."""
     found = parts.select("document_id", sf.inline("errors")).toArrow().combine_chunks()
     return [_rows(batch, error=_reasons(batch)) for batch in found.to_batches()]
 
@@ -163,7 +171,7 @@ def _chunks(ordered: Iterator[Any]) -> Iterator[pa.Table]:
 
 
 def joined_rows(engine: JoinEngine, witnesses: pa.Table, said: Mapping[str, Any]) -> list[pa.RecordBatch]:
-    """What joins said of some documents, as rows of `JOINED`; documents that they made are matched on the way."""
+    """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
     notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
     ids = notifications.column("document_ids")
     # Every notification is of one document at least; offsets of a slice do not start at 0.
@@ -195,13 +203,11 @@ def _reasons(errors: pa.RecordBatch) -> pa.Array:
 
 
 def _rows(found: pa.RecordBatch, **columns: pa.Array) -> pa.RecordBatch:
-    """Rows of `JOINED`: the given columns, those of `found`, and nulls elsewhere."""
+    """Rows of `ROWS`: the given columns, those of `found`, and nulls elsewhere."""
     arrays = []
-    for field in _SCHEMA:
+    for field in ROWS:
         array = columns.get(field.name)
         if array is None and field.name in found.schema.names:
             array = found.column(field.name)
-        if array is not None and pa.types.is_dictionary(array.type):
-            array = array.dictionary_decode()
         arrays.append(pa.nulls(found.num_rows, field.type) if array is None else array.cast(field.type))
-    return pa.record_batch(arrays, schema=_SCHEMA)
+    return pa.record_batch(arrays, schema=ROWS)

@@ -23,7 +23,7 @@ from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.spark.schemas import arrow_type
 
-__all__ = ["OUTPUT_BYTES", "IndexReference", "portions", "row_bytes", "structs", "unreadable"]
+__all__ = ["OUTPUT_BYTES", "IndexReference", "portions", "row_bytes", "spans", "structs", "unreadable"]
 
 CACHED_GENERATIONS = 2
 """Indexes kept by one worker: the current one, and the former for tasks still running or repeated with it."""
@@ -89,6 +89,19 @@ def portions(
         start += part.num_rows
         given = sum(rows.nbytes for rows in answers)
         asked = max(1, min(part.num_rows * wanted_bytes // max(given, 1), 2 * asked))
+
+
+def spans(offsets: Any, wanted_bytes: int) -> Iterator[tuple[int, int]]:
+    """Ranges of items that have at most `wanted_bytes` together, or are one item; `offsets` are cumulative sizes.
+
+    >>> list(spans(np.array([0, 4, 8, 30, 31]), 10))
+    [(0, 2), (2, 3), (3, 4)]
+    """
+    first = 0
+    while first < len(offsets) - 1:
+        last = max(first + 1, int(np.searchsorted(offsets, offsets[first] + wanted_bytes, "right")) - 1)
+        yield first, last
+        first = last
 
 
 def row_bytes(rows: pa.RecordBatch, text: str) -> pa.Array:

@@ -1,0 +1,64 @@
+"""Handing the rows of joins from the driver to Spark, in bounded batches and with shared results sent once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+from pyspark.sql.types import ArrayType, StructField, StructType
+
+from sardonyx.spark.schemas import JOINED, arrow_type
+from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, row_bytes, spans, structs
+
+__all__ = ["ROWS", "joined_frame"]
+
+_FLAT = pa.schema(list(arrow_type(JOINED)))
+ROWS = _FLAT.set(_FLAT.get_field_index("result"), pa.field("result", pa.dictionary(pa.uint32(), pa.large_string())))
+"""`schemas.JOINED` on the driver: `result` is dictionary-encoded, since thousands of equal joins may share one."""
+
+GROUP_ROWS = 4096
+"""Most rows that are sent with one copy of their result."""
+
+_OTHERS = StructType([field for field in JOINED.fields if field.name != "result"])
+_GROUPS = StructType([JOINED["result"], StructField("rows", ArrayType(_OTHERS))])
+
+
+def joined_frame(spark: SparkSession, batches: Iterable[pa.RecordBatch]) -> DataFrame:
+    """Batches of `ROWS` as a DataFrame of `schemas.JOINED`. Large results are expanded by executors, row by row."""
+    # Spark reads no further than the first empty batch, and makes nothing of no batch at all.
+    full = [batch for batch in batches if batch.num_rows]
+    if not full:
+        return _frame(spark, [], JOINED)
+    weights = sum(pc.sum(row_bytes(batch, "result")).as_py() - ROW_BYTES * batch.num_rows for batch in full)
+    if weights <= OUTPUT_BYTES:
+        return _frame(spark, pa.Table.from_batches(full).cast(_FLAT), JOINED)
+    groups = pa.Table.from_batches([part for batch in full for part in _grouped(batch)])
+    return _frame(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED.names)
+
+
+def _frame(spark: SparkSession, rows: Any, schema: StructType) -> DataFrame:
+    # `createDataFrame` makes its session the active one of the process, even a micro-batch's private session.
+    active = SparkSession._activeSession
+    try:
+        return spark.createDataFrame(rows, schema)
+    finally:
+        SparkSession._activeSession = active
+
+
+def _grouped(rows: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+    """Batches of `_GROUPS`, each of about `OUTPUT_BYTES` or of one group."""
+    keys = rows["result"].indices.cast(pa.int64()).fill_null(-1).to_numpy()
+    order = np.argsort(keys, kind="stable")
+    starts = np.union1d(np.flatnonzero(np.diff(keys[order])) + 1, np.arange(0, len(keys), GROUP_ROWS))
+    bounds = np.append(starts, len(keys))
+    weights = row_bytes(rows, "result").to_numpy()[order[starts]] + ROW_BYTES * np.diff(bounds)
+    for first, last in spans(np.concatenate([[0], np.cumsum(weights)]), OUTPUT_BYTES):
+        results = rows["result"].take(order[starts[first:last]]).dictionary_decode().cast(pa.string())
+        others = structs(rows.take(order[bounds[first] : bounds[last]]), _OTHERS)
+        offsets = pa.array(bounds[first : last + 1] - bounds[first], pa.int32())
+        yield pa.record_batch({"result": results, "rows": pa.ListArray.from_arrays(offsets, others)})
