@@ -1,12 +1,19 @@
-"""A local Spark session for work on one machine, and for tests."""
+"""The Spark session of this process: an existing one, that of `spark-submit`, or a new local one."""
 
 from __future__ import annotations
 
+import logging
 import os
+import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from importlib.resources import as_file, files
+from itertools import pairwise
+from weakref import WeakSet
 
+from pyspark import SparkConf, SparkContext
+from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import SparkSession
 
 __all__ = ["SETTINGS", "local_session"]
@@ -34,6 +41,16 @@ SETTINGS: Mapping[str, tuple[str, str]] = {
 TASK_ATTEMPTS = 4
 """A local master gives up at the first lost worker by default; a cluster tries four times, and so do we."""
 
+_FLAGS = {
+    "--master": "spark.master",
+    "--name": "spark.app.name",
+    "--driver-memory": "spark.driver.memory",
+    "--driver-java-options": "spark.driver.extraJavaOptions",
+}
+_OWN: WeakSet[SparkSession] = WeakSet()
+"""The sessions that were started and configured here, and so may be changed."""
+_LOG = logging.getLogger("sardonyx")
+
 
 def local_session(
     cores: int = 2,
@@ -45,27 +62,76 @@ def local_session(
 ) -> SparkSession:
     """The Spark session of this process. If there is none, it starts one, which takes some ten seconds.
 
-    `cores` is the number of tasks that run at once, `driver_memory` the memory of the whole JVM. `settings` are Spark's
-    own, and override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
+    A session that other code started is returned unchanged. Under `spark-submit`, its master and configuration apply,
+    and `settings` (Spark's own) only add to them. The logger `sardonyx` names `settings` that were not applied.
+
+    Otherwise the session is local: `cores` is the number of tasks that run at once, `driver_memory` the memory of the
+    whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
+    Not thread-safe: environment variables are set while the JVM starts.
     """
-    os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    os.environ.setdefault("PYSPARK_DRIVER_PYTHON", sys.executable)
-    os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
+    settings = dict(settings or {})
+    try:
+        session = SparkSession.active()
+    except PySparkRuntimeError:
+        if SparkContext._active_spark_context is not None or "PYSPARK_GATEWAY_PORT" in os.environ:
+            SparkContext._ensure_initialized()
+            context = SparkContext._active_spark_context
+            session = _start(settings | dict((SparkConf() if context is None else context.getConf()).getAll()))
+        else:
+            session = _launch(cores, {"spark.app.name": app_name, "spark.driver.memory": driver_memory}, settings)
+            session.sparkContext.setLogLevel(log_level)
+            _OWN.add(session)
+    else:
+        if session in _OWN:
+            SparkSession.builder.config(map=dict(settings)).getOrCreate()
+            session.sparkContext.setLogLevel(log_level)
+    if ignored := [name for name, value in settings.items() if session.conf.get(name, None) != value]:
+        _LOG.warning("Spark was configured elsewhere, so these settings are not applied: %s", ", ".join(ignored))
+    return session
+
+
+def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> SparkSession:
+    """Start the JVM and a session. What is tuned for one machine applies to a local master only."""
+    given = {"spark.master": f"local[{cores},{TASK_ATTEMPTS}]"} | settings | _submit_arguments()
+    with as_file(files("sardonyx.spark") / "log4j2.properties") as log4j:
+        defaults = defaults | {"spark.driver.extraJavaOptions": f"-Dlog4j2.configurationFile={log4j.as_uri()}"}
+        if given["spark.master"].partition("[")[0] == "local":
+            defaults |= {name: value for name, (value, _) in SETTINGS.items()}
+            defaults["spark.sql.shuffle.partitions"] = str(cores)
+        with _environment({"PYSPARK_PYTHON": sys.executable}):
+            return _start(defaults | given)
+
+
+def _submit_arguments() -> dict[str, str]:
+    """The settings in `PYSPARK_SUBMIT_ARGS`, which PySpark passes to `spark-submit` when it starts the JVM."""
+    words = shlex.split(os.environ.get("PYSPARK_SUBMIT_ARGS", ""))
+    words = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
+    pairs = [value.partition("=") for flag, value in pairwise(words) if flag in ("--conf", "-c")]
+    flags = {_FLAGS[flag]: value for flag, value in pairwise(words) if flag in _FLAGS}
+    return {name: value for name, _, value in pairs} | flags
+
+
+def _start(configuration: Mapping[str, str]) -> SparkSession:
+    variables = {}
+    if configuration.get("spark.master", "local").startswith("local"):
+        variables = {"PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
     if not any(os.environ.get(name) for name in ("LC_ALL", "LC_CTYPE", "LANG")):
         # In the POSIX locale the JVM cannot open files whose names are not ASCII, and reports them as missing.
-        os.environ["LC_ALL"] = "C.UTF-8"
-    with as_file(files("sardonyx.spark") / "log4j2.properties") as logging:
-        builder = (
-            SparkSession.builder.master(f"local[{cores},{TASK_ATTEMPTS}]")
-            .appName(app_name)
-            .config("spark.driver.memory", driver_memory)
-            .config("spark.sql.shuffle.partitions", str(cores))
-            .config("spark.driver.extraJavaOptions", f"-Dlog4j2.configurationFile={logging.as_uri()}")
-        )
-        for name, (value, _) in SETTINGS.items():
-            builder = builder.config(name, value)
-        for name, value in (settings or {}).items():
-            builder = builder.config(name, value)
-        session = builder.getOrCreate()
-    session.sparkContext.setLogLevel(log_level)
-    return session
+        variables["LC_ALL"] = "C.UTF-8"
+    with _environment(variables):
+        return SparkSession.builder.config(map=dict(configuration)).getOrCreate()
+
+
+@contextmanager
+def _environment(defaults: Mapping[str, str]) -> Iterator[None]:
+    """Set those environment variables that have no value, and restore them afterwards."""
+    before = {name: os.environ.get(name) for name in defaults if not os.environ.get(name)}
+    os.environ.update({name: defaults[name] for name in before})
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            if value is None:
+                del os.environ[name]
+            else:
+                os.environ[name] = value
