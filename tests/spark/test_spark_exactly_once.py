@@ -133,3 +133,35 @@ def test_kafka_has_every_notification_once(tmp_path):
             rows.append(json.loads(message.value()))
         reader.close()
     assert sorted((Path(row["path"]).name, row["subscription_id"]) for row in rows) == _expected()
+
+
+NEW_CHECKPOINT = """
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, run_pipeline
+
+def run(checkpoint, **more):
+    sink = {"format": "delta", "path": f"{folder}/out"}
+    places = {"source": f"{folder}/in", "subscriptions": f"{folder}/s.txt", "checkpoint": f"{folder}/{checkpoint}"}
+    try:
+        run_pipeline(PipelineSettings(sink=sink, **places, **more))
+    except SettingsError as error:
+        return "has rows already" in str(error) and "refused"
+    return spark.read.load(sink["path"], "delta").count()
+
+first = run("first")
+for commit in Path(folder, "first", "commits").iterdir():
+    commit.unlink()
+print(first, run("first"), run("second"), run("second", allow_state_loss=True))
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
+    orders(tmp_path / "in", range(2))
+    drop(tmp_path, "s.txt", "/order\n")
+    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
+    command = [sys.executable, "-c", START + DELTA + NEW_CHECKPOINT, str(tmp_path), ""]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
+    assert done.stdout.endswith("2 2 refused 4\n"), done.stderr[-3000:]

@@ -6,6 +6,7 @@ import glob
 import os
 import re
 from collections import deque
+from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from sardonyx.batches import read
@@ -13,6 +14,12 @@ from sardonyx.errors import SettingsError
 from sardonyx.subscriptions import is_index, load_index
 
 _WILDCARD = re.compile(r"(?<!\\)[*?\[{]")
+
+
+def default_file_system_is_local(spark: Mapping[str, str]) -> bool:
+    """Whether Spark, with these settings, is sure to take a path without a scheme for a local one."""
+    configured = any(name in os.environ for name in ("HADOOP_CONF_DIR", "PYSPARK_GATEWAY_PORT"))
+    return not configured and spark.get("spark.hadoop.fs.defaultFS", "file:").startswith("file:")
 
 
 def check_source(path: str, is_stream: bool) -> None:

@@ -14,6 +14,7 @@ import click
 from sardonyx.cli import codes, common, java, places
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.joins.session import from_microseconds
+from sardonyx.locations import local_path
 from sardonyx.schema import read_schema
 
 if TYPE_CHECKING:
@@ -83,6 +84,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     "--trigger",
     metavar="WHEN",
     help="For streams: available_now, or seconds between batches.  [default: available_now]",
+)
+@click.option(
+    "--allow-state-loss",
+    is_flag=True,
+    help="Continue although the checkpoint lacks its pins or join state, or is new for a Delta table with rows.",
 )
 @click.option("--cores", type=click.IntRange(1), help="Tasks at once, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="What became of each batch, as JSON lines on standard output.")
@@ -157,6 +163,8 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> PipelineSettin
     for name in ("subscriptions", "dtd", "checkpoint", "trigger", "cores"):
         if given[name] is not None:
             settings[name] = given[name]
+    if given.get("allow_state_loss"):
+        settings["allow_state_loss"] = True
     return PipelineSettings(**settings)
 
 
@@ -176,15 +184,18 @@ def read_yaml(path: Path) -> dict[str, Any]:
 def _check(settings: PipelineSettings) -> None:
     """Raise what is wrong with the places that a pipeline names, before Spark starts, which is slow to tell."""
     from sardonyx.generations import is_published
+    from sardonyx.spark.population import local_dtd
 
-    if settings.source.path is not None:
+    is_local = places.default_file_system_is_local(settings.spark)
+    if settings.source.path is not None and is_local:
         places.check_source(settings.source.path, settings.checkpoint is not None)
-    if settings.dtd is not None:
-        read_schema(settings.dtd)
-    if not is_published(settings.subscriptions):
-        places.check_subscriptions(settings.subscriptions)
-    if settings.sink.path is not None:
-        places.check_sink(settings.sink.path, is_new=settings.checkpoint is None)
+    if (dtd := local_dtd(settings.dtd)) is not None:
+        read_schema(dtd)
+    subscriptions = local_path(settings.subscriptions, "subscriptions")
+    if not is_published(subscriptions):
+        places.check_subscriptions(str(subscriptions))
+    if settings.sink.path is not None and is_local:
+        places.check_sink(settings.sink.path, is_new=settings.checkpoint is None and not settings.sink.by_outcome)
 
 
 def described(batch: BatchReport) -> str:

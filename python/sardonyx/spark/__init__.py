@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from sardonyx.spark.pipeline import BatchReport, run_pipeline
     from sardonyx.spark.population import Population, prepare
     from sardonyx.spark.records import record_rows
+    from sardonyx.spark.results import read_results
     from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
 
 _PLACES = {
@@ -44,6 +45,7 @@ _PLACES = {
     "matcher": "columns",
     "notification_rows": "columns",
     "prepare": "population",
+    "read_results": "results",
     "record_rows": "records",
     "run_pipeline": "pipeline",
 }
@@ -64,6 +66,7 @@ __all__ = [
     "matcher",
     "notification_rows",
     "prepare",
+    "read_results",
     "record_rows",
     "run_pipeline",
 ]

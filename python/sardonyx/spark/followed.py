@@ -19,11 +19,12 @@ from sardonyx.broker import Broker
 from sardonyx.durable import read_json, write_json
 from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
+from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter
 from sardonyx.schema import read_schema
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.growing import wait_for_writer
-from sardonyx.spark.population import Population, build_index
+from sardonyx.spark.population import Population, build_index, local_dtd
 
 __all__ = ["FollowedSubscriptions"]
 
@@ -40,8 +41,8 @@ class FollowedSubscriptions:
 
         Raises `SettingsError` for a `dtd` beside published generations, which keep their own.
         """
-        self._path = Path(path)
-        self._settings = BrokerSettings(limits=limits, dtd=dtd)
+        self._path = local_path(path, "subscriptions")
+        self._settings = BrokerSettings(limits=limits, dtd=local_dtd(dtd))
         self._stamp: Stamp | None = None
         self._population: Population | None = None
         self.owned = not is_published(self._path)
@@ -111,9 +112,9 @@ class FollowedSubscriptions:
 
     def population(self, generation: Generation) -> Population:
         """A generation of `directory`, with what it had to refuse, published by this run or an earlier one."""
-        found = read_json(self._refused_file(generation.number)) or {"refused": [], "warnings": []}
-        refused = tuple(DeadLetter(**letter) for letter in found["refused"])
-        return Population(generation, refused, tuple(found["warnings"]))
+        found = (read_json(self._refused_file(generation.number)) if self.owned else None) or {}
+        refused = tuple(DeadLetter(**letter) for letter in found.get("refused", ()))
+        return Population(generation, refused, tuple(found.get("warnings", ())))
 
     def _restore(self) -> Population:
         return self.population(current(self.directory))

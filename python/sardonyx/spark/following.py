@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Mapping
-from pathlib import Path
 
 from pyspark.sql import Column, DataFrame
 
 from sardonyx.generations import clean, pin, unpin
 from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.checkpoint import Checkpoint
 from sardonyx.spark.columns import Matcher
 from sardonyx.spark.followed import FollowedSubscriptions
 from sardonyx.spark.join_state import oldest_batch
@@ -40,6 +40,7 @@ def match_each_batch(
     joins: JoinSettings | None = None,
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
+    allow_state_loss: bool = False,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -54,7 +55,9 @@ def match_each_batch(
 
     If the subscriptions cannot be read as a whole, the former ones stay in force. The logger `sardonyx` reports that,
     and subscriptions that are refused. Raises `SettingsError`, and in the first batch the errors of reading
-    subscriptions.
+    subscriptions. That batch also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another
+    query, or lacks the pins or join state of earlier batches; `allow_state_loss` continues without those. Use the
+    function for one query at a time.
 
         write = lambda matched, batch_id: matched.write.mode("overwrite").parquet(f"results/batch={batch_id}")
         each = match_each_batch("subscriptions.yaml", "state", write, payload="payload", document_id="id")
@@ -68,7 +71,7 @@ def match_each_batch(
 
     columns = (payload, document_id, stream, timestamp)
     settings = None if write_joined is None else given_joins(joins)
-    return EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd)
+    return EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd, allow_state_loss)
 
 
 class EachBatch:
@@ -83,14 +86,17 @@ class EachBatch:
         joins: JoinSettings | None,
         limits: Limits,
         dtd: str | os.PathLike[str] | None = None,
+        allow_state_loss: bool = False,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
         `columns` are payload, document id, stream and timestamp. Without `joins` these are left out, which is logged.
         """
-        self._home = Path(checkpoint).absolute()
+        self.checkpoint = Checkpoint(checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss)
+        """Where pins and join state are kept."""
+        self._home = self.checkpoint.path
+        self._followed = FollowedSubscriptions(os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd)
         self._home.mkdir(parents=True, exist_ok=True)
-        self._followed = FollowedSubscriptions(Path(subscriptions), self._home / "sardonyx-index", limits, dtd)
         self._handle = handle
         self._columns = columns
         self._limits = limits
@@ -105,6 +111,7 @@ class EachBatch:
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Match and join a batch, and write what came of it."""
+        self.checkpoint.enter(batch.sparkSession, batch_id)
         _, problem = self._followed.refresh()
         if problem is not None:
             _LOG.warning(problem)
@@ -116,7 +123,8 @@ class EachBatch:
             self.matcher = Matcher(population, self._limits)
         payload, document_id, stream, _ = self._columns
         has_joins = self._joins is not None and (generation.joins > 0 or oldest_batch(self._home) is not None)
-        if has_joins:
+        caches = has_joins and not batch.is_cached
+        if caches:
             batch = batch.persist()  # its source is read for joins and for the result
         try:
             column = self.matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
@@ -127,7 +135,7 @@ class EachBatch:
                 joined = only_of_joins(self._joins.joined(batch, batch_id, self.matcher.index, self._columns))
             self._handle(matched, joined, batch_id)
         finally:
-            if has_joins:
+            if caches:
                 batch.unpersist()
         needed = oldest_batch(self._home)
         unpin(self._home, min(batch_id - RETAINED_BATCHES + 1, batch_id if needed is None else needed))

@@ -78,7 +78,7 @@ class JoinEngine:
             raise GenerationError(f"{generation.path} holds another index than generation {generation.number} was")
         self._state = _core.JoinState(cost_limit=limits.cost_limit, **settings)
 
-    def join(self, witnesses: pa.Table, arrival_us: int) -> dict[str, Any]:
+    def join(self, witnesses: pa.Table, arrival_us: int | None) -> dict[str, Any]:
         """What documents join with, all of them as one batch that arrived then; see `_core.JoinState.publish`."""
         said: dict[str, Any] = self._state.hear(self.index, witnesses, together=True, arrival_us=arrival_us)
         return said
@@ -111,7 +111,7 @@ class _Written:
 
     content_hash: str
     settings: dict[str, Any]
-    arrival_us: int
+    arrival_us: int | None
     witnesses: pa.Table
 
 
@@ -130,7 +130,7 @@ class DurableJoins:
         """The batch that `_engine` is ready for."""
         # A mistake in the settings is reported here, and not by a worker.
         _core.JoinState(cost_limit=limits.cost_limit, **self._settings)
-        for half in self._folder.glob(".*"):
+        for half in (*self._folder.glob(".state-*.bin-*"), *self._folder.glob(".batch-*.arrow-*")):
             half.unlink()
 
     def join(
@@ -178,9 +178,9 @@ class DurableJoins:
             written = self._read(number)
             used = pinned(self._directory, self._checkpoint, number)
             if written is None or used is None or used.content_hash != written.content_hash:
-                raise JoinStateError(
-                    f"the state of joins before batch {batch_id} cannot be had again: batch {number} is missing in "
-                    f"{self._folder}, or its generation of the index is gone"
+                raise self._unusable(
+                    self._folder,
+                    f"cannot rebuild the join state before batch {batch_id}: batch {number} is missing, or its pin is",
                 )
             engine = (
                 self._restored(start, used, written.settings)
@@ -236,6 +236,11 @@ class DurableJoins:
         if not place.exists():
             return None
         found = place.read_bytes()
+        if found.startswith(b"ARROW1"):
+            try:
+                return _read_unhashed(found)
+            except (pa.ArrowException, OSError, ValueError, KeyError, TypeError) as error:
+                raise self._unusable(place, f"the file is damaged: {error}") from error
         data = found[:-_HASH_BYTES]
         if _hash(data) != found[-_HASH_BYTES:]:
             raise self._unusable(place, "the file is damaged: its hash does not match its content")
@@ -245,8 +250,8 @@ class DurableJoins:
 
     def _unusable(self, place: Path, reason: str) -> JoinStateError:
         return JoinStateError(
-            f"{place}: {reason}. Put back a copy of {self._folder}, or remove the folder: then joins begin anew with "
-            "the next batch"
+            f"{place}: {reason}. Put back a copy of {self._folder}, or remove the folder and set allow_state_loss "
+            "for one run: then joins start from empty state"
         )
 
     def _place(self, name: str, number: int, suffix: str) -> Path:
@@ -257,7 +262,18 @@ class DurableJoins:
 
 
 def _numbers(folder: Path, name: str, suffix: str) -> list[int]:
-    return [int(place.stem.rpartition("-")[2]) for place in folder.glob(f"{name}-*.{suffix}")]
+    numbers = (place.stem.removeprefix(f"{name}-") for place in folder.glob(f"{name}-*.{suffix}"))
+    return [int(number) for number in numbers if number.isdecimal()]
+
+
+def _read_unhashed(content: bytes) -> _Written:
+    """A batch as release 3cc8c1a logged it: an Arrow file without arrival time, so no timestamp is too far ahead."""
+    table = pa.ipc.open_file(content).read_all()
+    about = json.loads(table.schema.metadata[_METADATA])
+    # Its witnesses lack the list that now comes first; eight zero bytes encode an empty one.
+    encoded = [bytes(8) + old if old else old for old in table["witnesses"].to_pylist()]
+    table = table.drop_columns("witnesses").append_column("witnesses", pa.array(encoded, pa.large_binary()))
+    return _Written(about["content_hash"], JoinSettings().for_core() | about["settings"], None, table)
 
 
 def _hash(data: bytes) -> bytes:

@@ -5,34 +5,30 @@ Results are rows of `schemas.JOINED`, one for each notification and for each fau
 
 from __future__ import annotations
 
-import itertools
-import os
-import re
 import signal
 import threading
 import time
+import uuid
 import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
-from pyspark.sql import Column, DataFrame, DataFrameWriter, Observation, SparkSession
+from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.errors import SettingsError
+from sardonyx.locations import local_path
+from sardonyx.spark.checkpoint import checkpoint_path
 from sardonyx.spark.columns import Matcher, match_counts
 from sardonyx.spark.following import EachBatch
-from sardonyx.spark.growing import whole_content
 from sardonyx.spark.joining import join, only_of_joins
-from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.population import prepare
-from sardonyx.spark.records import record_rows
+from sardonyx.spark.population import local_dtd, prepare
+from sardonyx.spark.reading import source_documents
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
-from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.writing import open_sink
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
 
@@ -64,19 +60,33 @@ def run_pipeline(
     """Run a pipeline: as a stream if it has a checkpoint, otherwise once over the documents that are there.
 
     `on_batch` is called after each batch. `spark` is the session to use; by default it is `local_session`, which stays
-    open. You can stop a stream at any time, also with Ctrl-C; run it again, and it continues where it was. Raises the
-    errors of reading subscriptions, and Spark's.
+    open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
+    it again, and it continues where it was.
+
+    Raises `SettingsError` for a URI where a local path is needed and for a sink with another run's results,
+    `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark.
     """
+    # Refuse URIs before the JVM starts.
+    local_path(settings.subscriptions, "subscriptions")
+    local_dtd(settings.dtd)
+    if settings.checkpoint is not None:
+        checkpoint_path(settings.checkpoint)
     session = spark or local_session(settings.cores, settings=settings.spark)
+    run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None))
+
+
+def run_documents(documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None]) -> None:
+    """Run a pipeline over documents with the columns of `source_documents`."""
     if settings.checkpoint is None:
-        _run_once(session, settings, on_batch or (lambda _: None))
+        _run_once(documents, settings, on_batch)
     else:
-        _run_stream(session, settings, Path(settings.checkpoint).absolute(), on_batch or (lambda _: None))
+        _run_stream(documents, settings, settings.checkpoint, on_batch)
 
 
-def _run_once(spark: SparkSession, settings: PipelineSettings, on_batch: Callable[[BatchReport], None]) -> None:
+def _run_once(documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None]) -> None:
+    spark = documents.sparkSession
     started, counts = time.monotonic(), Observation()
-    documents = _documents(spark, settings, streaming=False)
+    sink = open_sink(spark, settings, None)
     population = prepare(settings.subscriptions, limits=settings.limits, dtd=settings.dtd)
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
@@ -87,8 +97,16 @@ def _run_once(spark: SparkSession, settings: PipelineSettings, on_batch: Callabl
         names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
         joined = only_of_joins(join(documents, population, **names, joins=settings.joins, limits=settings.limits))
     results = result_rows(matched.observe(counts, *match_counts()), joined)
-    _interruptible(lambda: _write(results, settings.sink, results.write), spark.sparkContext.cancelAllJobs)
+    tag = f"sardonyx-{uuid.uuid4().hex}"
+
+    def write() -> None:
+        spark.sparkContext.addJobTag(tag)  # of this thread only
+        sink.claim()
+        sink.write(results, 0, matches)
+
+    _interruptible(write, lambda: spark.sparkContext.cancelJobsWithTag(tag))
     report = _report(0, matches, counts, joined, started, {})
+    sink.finish(0, matches, report.counts)
     if not report.counts["documents"]:
         source = settings.source
         what = "document" if source.record is None else f"element {source.record!r}"
@@ -97,27 +115,33 @@ def _run_once(spark: SparkSession, settings: PipelineSettings, on_batch: Callabl
 
 
 def _run_stream(
-    spark: SparkSession, settings: PipelineSettings, checkpoint: Path, on_batch: Callable[[BatchReport], None]
+    documents: DataFrame, settings: PipelineSettings, checkpoint: str, on_batch: Callable[[BatchReport], None]
 ) -> None:
     started, busy = time.monotonic(), threading.Lock()
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
         results = result_rows(matched.observe(counts, *match_counts()), joined)
-        _write_batch(results, settings.sink, batch_id, checkpoint)
         assert each.matcher is not None
-        on_batch(_report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats)))
+        sink.write(results, batch_id, each.matcher)
+        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
+        sink.finish(batch_id, each.matcher, report.counts)
+        on_batch(report)
 
     def match(batch: DataFrame, batch_id: int) -> None:
         nonlocal started
         started = time.monotonic()
         with busy:
+            sink.claim()
             each(batch, batch_id)
 
     columns = ("payload", "document_id", "stream", "timestamp")
-    each = EachBatch(settings.subscriptions, checkpoint, handle, columns, settings.joins, settings.limits, settings.dtd)
-    writer = _documents(spark, settings, streaming=True).writeStream.foreachBatch(match)
-    writer = writer.option("checkpointLocation", f"file:{checkpoint}")
+    options = (settings.joins, settings.limits, settings.dtd, settings.allow_state_loss)
+    each = EachBatch(settings.subscriptions, checkpoint, handle, columns, *options)
+    each.checkpoint.check_start()
+    sink = open_sink(documents.sparkSession, settings, each.checkpoint)
+    writer = documents.writeStream.foreachBatch(match)
+    writer = writer.option("checkpointLocation", f"file:{each.checkpoint.spark_path}")
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
         trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}
@@ -195,74 +219,3 @@ def _report(
     numbers = {**counts.get, "joined": 0 if joined is None else joined.where("error IS NULL").count()}
     duration_s = time.monotonic() - started
     return BatchReport(batch_id, matches.generation.number, numbers, len(matches.refused), duration_s, joins)
-
-
-def _documents(spark: SparkSession, settings: PipelineSettings, streaming: bool) -> DataFrame:
-    """The columns `document_id`, `payload`, `stream` and `timestamp` of each document."""
-    source = settings.source
-    if streaming:
-        spark.conf.set("spark.sql.streaming.schemaInference", "true")
-    reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
-    if source.columns is not None:
-        reader = reader.schema(source.columns)
-    if source.format == "binaryFile":
-        reader = reader.option("recursiveFileLookup", "true")
-    path = source.path if source.path is None or urlsplit(source.path).scheme else os.path.abspath(source.path)
-    found = reader.options(**source.options).load(*([] if path is None else [path]))
-    for name in ("payload", "document_id"):
-        column = getattr(source, name)
-        if column == name and column not in found.columns and source.format != "binaryFile":
-            there = ", ".join(found.columns)
-            raise SettingsError(f"source.{name} has to be given: the source has no column {name!r}, but {there}")
-    document_id = sf.expr(source.document_id)
-    if source.format == "binaryFile" and source.document_id == "document_id" and path is not None:
-        document_id = _below("path", path)
-    columns = {
-        "document_id": document_id.cast("string"),
-        "payload": sf.expr(source.payload),
-        "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
-        "timestamp": sf.expr(source.timestamp or "null"),
-    }
-    if source.record is not None:
-        found = record_rows(found.select("path", "modificationTime"), source.record, limits=settings.limits)
-        columns["document_id"] = sf.concat(document_id, sf.lit("#"), sf.col("record").cast("string"))
-        columns["payload"] = sf.col("payload")
-        columns["error"] = sf.col("error")
-    elif source.format == "binaryFile" and source.payload == "content" and streaming:
-        columns["payload"] = whole_content()
-    documents: DataFrame = found.select(*(column.alias(name) for name, column in columns.items()))
-    return documents
-
-
-def _below(path: str, root: str) -> Column:
-    """The path of a file below the source's path (up to its first wildcard), or its name if it is that path."""
-    parts = urlsplit(root)
-    steps = (f"{parts.netloc}{parts.path}" if parts.scheme else root).rstrip("/").split("/")
-    fixed = "/".join(itertools.takewhile(lambda step: not re.search(r"(?<!\\)[*?\[{]", step), steps))
-    inner = sf.regexp_replace(path, f"^(?:[a-z0-9]+:(?://)?)?{re.escape(fixed)}(?:/+|$)", "")
-    return sf.when(inner == "", sf.element_at(sf.split(path, "/"), -1)).otherwise(inner)
-
-
-def _write(results: DataFrame, sink: SinkSettings, writer: DataFrameWriter) -> None:
-    if sink.format == "console":
-        results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
-        return
-    if sink.format == "kafka":
-        writer = _as_messages(results).write
-    writer.format(sink.format).options(**sink.options).save(sink.path)
-
-
-def _write_batch(results: DataFrame, sink: SinkSettings, batch_id: int, checkpoint: Path) -> None:
-    """Write a batch so that it is there once, also when Spark repeats it, wherever the format has a means for that."""
-    if sink.format in FILE_FORMATS and sink.path is not None:
-        sink = sink.model_copy(update={"path": f"{sink.path.rstrip('/')}/batch_id={batch_id}"})
-        _write(results, sink, results.write.mode("overwrite"))
-        return
-    options = {"txnAppId": checkpoint_id(checkpoint), "txnVersion": str(batch_id)} if sink.format == "delta" else {}
-    _write(results, sink, results.write.mode("append").options(**options))
-
-
-def _as_messages(results: DataFrame) -> DataFrame:
-    """Results for Kafka: `notification_id` as key, which tells repeated ones, and JSON as value."""
-    key = sf.coalesce("notification_id", "document_id")
-    return results.select(key.alias("key"), sf.to_json(sf.struct("*")).alias("value"))

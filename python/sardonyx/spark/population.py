@@ -17,6 +17,7 @@ from sardonyx import subscriptions as subscription_files
 from sardonyx.broker import Broker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
+from sardonyx.locations import local_path, uri_scheme
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 
@@ -55,6 +56,11 @@ def given_joins(joins: Any) -> JoinSettings:
     return BrokerSettings.from_environment().joins if joins is None else BrokerSettings(joins=joins).joins
 
 
+def local_dtd(dtd: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
+    """The argument `dtd`, with a `file:` URI as its path; raises `SettingsError` for any other URI."""
+    return local_path(dtd, "dtd") if isinstance(dtd, str | os.PathLike) and uri_scheme(dtd) else dtd
+
+
 def prepare(
     subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
 ) -> Population:
@@ -63,12 +69,14 @@ def prepare(
     `subscriptions` is a file or folder of subscriptions, anything that `Broker.register_many` takes, a `Broker`, a
     DataFrame, a saved index, or a directory of published generations. Unless they are saved already, they go into a
     temporary folder, which is removed when the process ends. `dtd` is that of `BrokerSettings`. A finished index keeps
-    its own, and another one beside it raises `SettingsError`.
+    its own, and another one beside it raises `SettingsError`, as does a URI other than `file:`.
 
     Raises `SubscriptionFileError`, `IndexFormatError` or `GenerationError`. Single subscriptions that cannot be
     registered are in `Population.refused`.
     """
-    limits = given_limits(limits)
+    limits, dtd = given_limits(limits), local_dtd(dtd)
+    if isinstance(subscriptions, str | os.PathLike):
+        subscriptions = local_path(subscriptions, "subscriptions")
     built = _built(subscriptions)
     if dtd is not None and (built is not None or isinstance(subscriptions, _core.Index | Broker)):
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")

@@ -79,7 +79,7 @@ class SplitTask:
 
 def _local(path: str) -> str:
     parts = urlsplit(path)
-    if parts.scheme not in ("", "file"):
+    if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):
         raise OSError(f"{path}: records are split from local or mounted files only")
     return path.removeprefix("file:")
 

@@ -96,6 +96,12 @@ class SinkSettings(Settings, frozen=True):
     path: str | None = Field(default=None, description="A folder or table location; for formats that have one.")
     format: str = Field(default="parquet", description="Any format of Spark that can hold structs; `console` prints.")
     options: dict[str, str] = Field(default={}, description="Options of Spark's writer.")
+    by_outcome: bool = Field(
+        default=False,
+        description="For files: partition each batch into `outcome=notification` and `outcome=dead_letter`, with the "
+        "fields of `error` as columns. Without a checkpoint, a run then replaces the previous one. A directory keeps "
+        "the layout that it began with.",
+    )
 
     @model_validator(mode="before")
     @classmethod
@@ -108,6 +114,8 @@ class SinkSettings(Settings, frozen=True):
             raise PydanticCustomError(
                 "path", "Input should have a path, where {format} is written", {"format": self.format}
             )
+        if self.by_outcome and (self.format not in FILE_FORMATS or self.path is None):
+            raise PydanticCustomError("by_outcome", "Input should have a file format and a path, for by_outcome")
         return self
 
 
@@ -141,8 +149,13 @@ class PipelineSettings(Settings, frozen=True):
         description="What a document and a query may cost.",
     )
     dtd: Dtd | None = Field(default=None, description="The DTD that most documents follow.")
-    cores: int = Field(default=2, ge=1, description="Tasks at once, in the session that `sardonyx run` starts.")
-    spark: dict[str, str] = Field(default={}, description="Settings of Spark for that session.")
+    allow_state_loss: bool = Field(
+        default=False,
+        description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "
+        "checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
+    )
+    cores: int = Field(default=2, ge=1, description="Tasks at once, if the pipeline starts a local session.")
+    spark: dict[str, str] = Field(default={}, description="Settings of Spark, if the pipeline starts the session.")
 
     @model_validator(mode="after")
     def _triggers_a_stream(self) -> PipelineSettings:

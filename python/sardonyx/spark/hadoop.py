@@ -1,0 +1,73 @@
+"""Paths as Spark resolves them: through Hadoop's `FileSystem`, with `fs.defaultFS` for those without a scheme."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Mapping
+from typing import Any
+
+from pyspark.sql import SparkSession
+
+__all__ = ["HadoopPath"]
+
+
+class HadoopPath:
+    """A directory on any file system of a classic session. Methods raise the JVM's I/O errors."""
+
+    def __init__(self, spark: SparkSession, path: str, options: Mapping[str, str] | None = None) -> None:
+        """`options` are those of a reader or writer, which may hold the file system's credentials."""
+        jvm: Any = spark._jvm
+        configuration = spark._jsparkSession.sessionState().newHadoopConf()
+        for name, value in (options or {}).items():
+            configuration.set(name, value)
+        self._make = getattr(jvm, "org.apache.hadoop.fs.Path")
+        self._system = self._make(path).getFileSystem(configuration)
+        self._path = self._system.makeQualified(self._make(path))
+
+    def __str__(self) -> str:
+        """The absolute path with its scheme."""
+        return str(self._path.toString())
+
+    @property
+    def is_local(self) -> bool:
+        """Whether it is on the local file system, which includes mounts."""
+        return str(self).startswith("file:")
+
+    def names(self) -> list[str]:
+        """The entries of the directory; none if it does not exist."""
+        if not self._system.exists(self._path):
+            return []
+        return [status.getPath().getName() for status in self._system.listStatus(self._path)]
+
+    def has(self, pattern: str) -> bool:
+        """Whether anything in the directory matches a glob pattern."""
+        return bool(self._system.globStatus(self._make(self.glob(pattern))))
+
+    def glob(self, pattern: str = "") -> str:
+        """A glob pattern below the directory, whose own name is taken literally."""
+        literal = "".join(f"\\{sign}" if sign in "\\*?[]{}" else sign for sign in str(self))
+        return f"{literal}/{pattern}"
+
+    def read(self, name: str) -> bytes | None:
+        """The content of a small file; `None` if there is none."""
+        file = self._make(self._path, name)
+        if not self._system.exists(file):
+            return None
+        stream = self._system.open(file)
+        try:
+            return bytes(stream.readAllBytes())
+        finally:
+            stream.close()
+
+    def write(self, name: str, content: str) -> None:
+        """Write or replace a small file. After a crash it is whole or absent."""
+        file = self._make(self._path, name)
+        temporary = self._make(file.getParent(), f".sardonyx-{uuid.uuid4().hex}")
+        stream = self._system.create(temporary, False)
+        try:
+            stream.write(content.encode())
+        finally:
+            stream.close()
+        self._system.delete(file, False)
+        if not self._system.rename(temporary, file):
+            raise OSError(f"cannot rename {temporary} to {file}")

@@ -1,0 +1,157 @@
+"""Writing a pipeline's results: idempotently where the format allows it, and never over another job's."""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+from collections.abc import Mapping
+from dataclasses import asdict
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.checkpoint import Checkpoint
+from sardonyx.spark.columns import Matcher
+from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.results import Owner, outcome_rows
+from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+
+__all__ = ["Sink", "open_sink"]
+
+_BATCH = re.compile(r"batch_id=(\d+)")
+_TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
+"""Entries that show that a directory is a table already."""
+_LOG = logging.getLogger("sardonyx")
+
+
+def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint | None) -> Sink:
+    """The sink of a run. Writes nothing; raises `SettingsError` if it holds results that this run does not continue."""
+    sink = settings.sink
+    if sink.format in FILE_FORMATS and sink.path is not None and (checkpoint is not None or sink.by_outcome):
+        return _BatchDirectories(sink, checkpoint, HadoopPath(spark, sink.path, sink.options))
+    if checkpoint is not None and checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
+        start = f"checkpoint {checkpoint.path} is new, so the stream starts at batch 0"
+        has_rows = _has_rows(spark, sink)
+        if has_rows and not settings.allow_state_loss:
+            raise SettingsError(
+                f"{start}, but the {sink.format} sink has rows already, which it might duplicate. Restore the "
+                "checkpoint that wrote them, use another sink, or set allow_state_loss (--allow-state-loss) for one "
+                "run to append anyway"
+            )
+        if has_rows is not False:
+            _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, sink.format)
+    return Sink(sink, checkpoint)
+
+
+def _has_rows(spark: SparkSession, sink: SinkSettings) -> bool | None:
+    """Whether a table has rows; `None` for sinks such as Kafka, which a writer may not be allowed to read."""
+    path = sink.path or sink.options.get("path")
+    if path is None or sink.format not in ("delta", *FILE_FORMATS):
+        return None
+    directory = HadoopPath(spark, path, sink.options)
+    if sink.format != "delta":
+        return any(map(_TABLE.fullmatch, directory.names()))
+    access = {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
+    return directory.has("_delta_log/*.json") and not spark.read.options(**access).load(path, "delta").isEmpty()
+
+
+class Sink:
+    """Any format of Spark: a stream appends to it, and a single run fails if it exists."""
+
+    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
+        self._settings = settings
+        self._checkpoint = checkpoint
+
+    def claim(self) -> None:
+        """Make sure that the sink is this run's, before a batch is pinned."""
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+        """Write the rows of a batch, which have the columns of `schemas.JOINED`."""
+        sink = self._settings
+        if sink.format == "console":
+            results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
+            return
+        writer = (_as_messages(results) if sink.format == "kafka" else results).write
+        if self._checkpoint is not None:
+            writer = writer.mode("append")
+            if sink.format == "delta":
+                writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
+        writer.format(sink.format).options(**sink.options).save(sink.path)
+
+    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+        """Store what is known of a batch once its rows are written."""
+
+
+class _BatchDirectories(Sink):
+    """Files in a directory for each batch, which a replay replaces; `sardonyx.spark.results` has the layouts."""
+
+    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None, directory: HadoopPath) -> None:
+        super().__init__(settings, checkpoint)
+        self._directory = directory
+        self._claimed = False
+        self._owner = self._checked_owner()
+
+    def _checked_owner(self) -> Owner:
+        """This run as the owner; raises `SettingsError` unless every batch in the directory is its own."""
+        found, names, checkpoint = Owner.of(self._directory), self._directory.names(), self._checkpoint
+        batches = [int(batch[1]) for batch in map(_BATCH.fullmatch, names) if batch]
+        run, last = (None, 0 if found else -1) if checkpoint is None else (checkpoint.stream_id, checkpoint.last_batch)
+        # A directory keeps its layout, because Spark cannot read a mix of both.
+        by_outcome = found.by_outcome if found else self._settings.by_outcome and not batches
+        if not batches:
+            if taken := [name for name in names if _TABLE.fullmatch(name)]:
+                raise self._refusal(f"another table ({min(taken)})", "use an empty directory")
+        elif last < 0 or (found is not None and found.run != run):
+            raise self._refusal("results of another run", "use the checkpoint that wrote them, or an empty directory")
+        elif max(batches) > last:
+            raise self._refusal(
+                f"results up to batch {max(batches)}, but the checkpoint ends at batch {last}",
+                "use the checkpoint that wrote them, or move the later batches away",
+            )
+        elif found is not None and found.format != self._settings.format:
+            raise self._refusal(f"{found.format} files", f"keep sink.format {found.format}, or use an empty directory")
+        return Owner(run, self._settings.format, by_outcome)
+
+    def _refusal(self, held: str, remedy: str) -> SettingsError:
+        return SettingsError(f"the sink {self._directory} holds {held}: {remedy}")
+
+    def claim(self) -> None:
+        """Mark the directory on the first call; raises `SettingsError` if another pipeline has taken it."""
+        found = Owner.of(self._directory)
+        if self._claimed and found == self._owner:
+            return
+        self._owner, self._claimed = self._checked_owner(), True
+        if found != self._owner:
+            self._owner.mark(self._directory)
+        elif self._checkpoint is None:
+            _LOG.warning("replacing the results of the previous run in %s", self._directory)
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:
+        """Write or replace the directory of a batch."""
+        if Owner.of(self._directory) != self._owner:
+            raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
+        writer = results.write
+        if self._owner.by_outcome:
+            writer = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome")
+        writer = writer.options(**self._settings.options).option("partitionOverwriteMode", "static")
+        writer.save(f"{self._directory}/batch_id={batch_id}", self._settings.format, "overwrite")
+
+    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+        """Write the manifest and the refused subscriptions, in the layout that has them."""
+        if not self._owner.by_outcome:
+            return
+        generation = {"generation": matcher.generation.number}
+        refused = f"refused/generation={matcher.generation.number}.jsonl"
+        if matcher.refused and (self._checkpoint is None or not self._directory.has(refused)):
+            rows = ({"outcome": "dead_letter", **generation, **asdict(letter)} for letter in matcher.refused)
+            self._directory.write(refused, "".join(f"{json.dumps(row)}\n" for row in rows))
+        manifest = {"batch_id": batch_id, **generation, "counts": counts}
+        self._directory.write(f"batch_id={batch_id}/_manifest.json", json.dumps(manifest))
+
+
+def _as_messages(results: DataFrame) -> DataFrame:
+    """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value."""
+    key = sf.coalesce("notification_id", "document_id")
+    return results.select(key.alias("key"), sf.to_json(sf.struct("*"), {"ignoreNullFields": "true"}).alias("value"))
