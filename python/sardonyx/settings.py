@@ -141,7 +141,8 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
             known: Mapping[Any, Any] = cls.model_fields
             for part in above:
                 known = getattr(getattr(known.get(part), "annotation", None), "model_fields", {})
-            return f"{path} is no setting" + (f"; there are {', '.join(known)}" if known else "")
+            names = ", ".join(field.alias or name for name, field in known.items())
+            return f"{path} is no setting" + (f"; there are {names}" if known else "")
         if fault["type"] == "missing":
             return f"{path} is missing"
         needed = fault["msg"].replace("Input should", "it must")
