@@ -19,6 +19,7 @@ from sardonyx.service import Service, ServiceSettings, create_app
 from sardonyx.service.running import Server
 from tests.service.clock import SimulatedClock
 from tests.sql import postgresql
+from tests.support.databases import postgresql_in_use, sqlite_in_use
 
 LOOPBACK = ("127.0.0.0/8",)
 
@@ -31,7 +32,14 @@ def make(folder: Path, clock: SimulatedClock | None = None, **settings: Any) -> 
 
 
 @pytest.fixture
-def opened(tmp_path: Path) -> Open:
+def store_file(tmp_path: Path) -> Iterator[Path]:
+    """The SQLite file of the test's service, with an application's tables in it."""
+    with sqlite_in_use(tmp_path / "data" / "sardonyx.db") as path:
+        yield path
+
+
+@pytest.fixture
+def opened(tmp_path: Path, store_file: Path) -> Open:
     """A function that starts a service in a folder of the test, for `async with`."""
 
     @asynccontextmanager
@@ -62,7 +70,7 @@ async def listening(service: Service) -> AsyncIterator[aiohttp.ClientSession]:
 
 
 @pytest.fixture
-def service(tmp_path: Path) -> Service:
+def service(tmp_path: Path, store_file: Path) -> Service:
     """A service that `client` runs."""
     return make(tmp_path, streams={"alerts": {"profile": "cap"}})
 
@@ -98,6 +106,13 @@ def client(service: Service) -> Iterator[TestClient]:
 def server() -> Iterator[str]:
     """A PostgreSQL server; its URL."""
     with postgresql.running() as url:
+        yield url
+
+
+@pytest.fixture
+def database(server: str) -> Iterator[str]:
+    """The URL of a PostgreSQL database that an application uses."""
+    with postgresql_in_use(server) as url:
         yield url
 
 

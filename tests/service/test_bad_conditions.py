@@ -187,7 +187,7 @@ def test_a_store_of_a_later_version(tmp_path: Path) -> None:
     """It is refused with what is needed, and not touched."""
     path = tmp_path / "sardonyx.db"
     with Store(path) as store, store.writing() as connection:
-        connection.execute(sa.text("UPDATE alembic_version SET version_num = '9999'"))
+        connection.execute(sa.text("UPDATE sardonyx_version SET version_num = '9999'"))
     with pytest.raises(SettingsError, match=r"version 9999.*use the version of Sardonyx that wrote it"):
         Store(path)
 

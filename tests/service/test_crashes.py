@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
-import uuid
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
 import aiohttp
-import psycopg
 import pytest
 import sqlalchemy as sa
 
@@ -37,11 +35,7 @@ def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
     if request.param == "sqlite":
         yield None
         return
-    server = request.getfixturevalue("server")
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-    yield server.replace("/postgres?", f"/{name}?")
+    yield request.getfixturevalue("database")
 
 
 @pytest.mark.parametrize(

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import uuid
 from pathlib import Path
 
-import psycopg
 import pytest
 from fastapi.testclient import TestClient
 
@@ -21,12 +19,8 @@ CAP = Profile.load("cap")
 PATHS = ("/", "/try?stream=alerts", "/live", "/subscriptions?q=sever", "/endpoints", "/dead-letters", "/documents/1")
 
 
-def test_every_page_and_a_folder(server: str, tmp_path: Path) -> None:
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-    url = server.replace("/postgres?", f"/{name}?")
-    service = make(tmp_path, store=url, streams={"alerts": {"profile": "cap"}})
+def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
+    service = make(tmp_path, store=database, schema="sardonyx", streams={"alerts": {"profile": "cap"}})
     folder = tmp_path / "in"
     folder.mkdir()
     key = (service.settings.data / "key").read_text().strip()

@@ -21,24 +21,22 @@ from sardonyx.service.api import notifications
 from sardonyx.service.exclusive import Claim
 from sardonyx.service.settings import StreamSettings
 from sardonyx.store import Delivery, Store, tables
-from tests.service.conftest import Open, soon
+from tests.service.conftest import Open, make, soon
 from tests.service.receiver import receiving
+from tests.support.databases import empty_database, sql
+from tests.support.pgbouncer import pooled
 
 pytestmark = pytest.mark.slow
 
 
 def test_documents_that_others_insert(
-    opened: Open, server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A document is matched by whoever writes it; subscriptions of the service count in the database too."""
     monkeypatch.setattr("sardonyx.service.exclusive._PATIENCE_SECONDS", 0.1)
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-    url = server.replace("/postgres?", f"/{name}?")
 
     async def run() -> None:
-        async with opened(store=url) as service, receiving() as receiver:
+        async with opened(store=database) as service, receiving() as receiver:
             await asyncio.to_thread(install, service.store)
             await endpoints.put(service, "e", receiver.url)
             await asyncio.to_thread(service.register, Subscription("a", "/a"), Delivery(endpoint="e"))
@@ -48,7 +46,7 @@ def test_documents_that_others_insert(
                 number = 0
                 while len(receiver.taken) < 2:
                     number += 1
-                    with psycopg.connect(url, autocommit=True) as other:
+                    with psycopg.connect(database, autocommit=True) as other:
                         given = (f"theirs-{number}", b"<a/>")
                         other.execute("INSERT INTO document (document_id, payload) VALUES (%s, %s)", given)
                     await asyncio.sleep(0.3)
@@ -64,7 +62,7 @@ def test_documents_that_others_insert(
                 for route in notifications.router(service).routes
                 if isinstance(route, APIRoute) and route.path == "/v1/notifications"
             ]
-            with psycopg.connect(url) as slow:
+            with psycopg.connect(database) as slow:
                 slow.execute("INSERT INTO notification (document_id, subscription_id) VALUES ('slow', 'a')")
                 await service.publish(Document("quick", "<a/>"))
                 found = json.loads((await poll(limit=1000, follow=False)).body)
@@ -73,9 +71,9 @@ def test_documents_that_others_insert(
             assert [each["document_id"] for each in rest] == ["slow", "quick"]
 
             # A restart of the database closes all connections.
-            with psycopg.connect(server, autocommit=True) as other:
-                ended = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = %s"
-                assert other.execute(ended, [name]).rowcount > 1
+            with psycopg.connect(database, autocommit=True) as other:
+                ended = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()"
+                assert other.execute(f"{ended} AND datname = current_database()").rowcount > 1
             assert (await service.publish(Document("after", "<a/>"))).subscriptions == ("a",)
             await soon(lambda: "after" in receiver.documents())
             # The database forgot who serves it.
@@ -87,14 +85,11 @@ def test_documents_that_others_insert(
     asyncio.run(run())
 
 
-def test_upkeep(server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upkeep(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
     monkeypatch.setattr("sardonyx.service.counting._WRITTEN_AT_A_TIME", 1)
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
     settings = ServiceSettings(data=tmp_path, streams={"s": StreamSettings(keep_days=1)})
-    with Store(server.replace("/postgres?", f"/{name}?")) as store:
+    with Store(database) as store:
         with store.writing() as writing:
             writing.execute(sa.insert(tables.endpoint).values(endpoint_id="e", url="", secret="", cursor=1))
         store.register_many([("a", "/a"), ("b", "/a")], delivery=Delivery(endpoint="e"))
@@ -114,17 +109,73 @@ def test_upkeep(server: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         assert {each.document_id for _, each in store.notifications()} == {"notice"}
 
 
-def test_a_user_who_may_add_no_extension(server: str) -> None:
+def test_a_user_who_may_add_no_extension(database: str) -> None:
     """The service finds subscriptions without one."""
     name = f"test_{uuid.uuid4().hex}"
-    url = server.replace("/postgres?", f"/{name}?")
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-        connection.execute(f"CREATE ROLE {name}")
-    with psycopg.connect(url, autocommit=True) as connection:
-        connection.execute(f"GRANT ALL ON SCHEMA public TO {name}")
-    with Store(f"{url}&options=-crole%3D{name}") as store:
+    sql(database, f"CREATE ROLE {name}", f"CREATE SCHEMA own AUTHORIZATION {name}")
+    with Store(f"{database}&options=-crole%3D{name}", schema="own") as store:
         search.prepare(store)
         store.register_many([("a", "/a")])
         with store.reading() as reading:
             assert len(search.find(reading, "/A", None, 0, 10)) == 1
+
+
+def test_search_uses_the_extension_of_the_user(database: str) -> None:
+    """It is never created, and is found in any schema."""
+    index = "SELECT schemaname FROM pg_indexes WHERE indexname = 'subscription_search'"
+    with Store(database, schema="sardonyx") as store:
+        search.prepare(store)
+        assert sql(database, "SELECT 1 FROM pg_extension WHERE extname = 'pg_trgm'") == sql(database, index) == []
+        sql(database, "CREATE EXTENSION pg_trgm SCHEMA archive")
+        for _ in range(2):
+            search.prepare(store)
+            assert sql(database, index) == [("sardonyx",)]
+
+
+def test_unrelated_transactions_do_not_hold_back_delivery(opened: Open, server: str, database: str) -> None:
+    """Not even after a gap in the numbers; and what such a transaction publishes later is delivered too."""
+    insert = "INSERT INTO notification (document_id, subscription_id, endpoint) VALUES ('late', 'a', 'e')"
+
+    async def run() -> None:
+        async with opened(store=database) as service, receiving() as receiver:
+            await endpoints.put(service, "e", receiver.url)
+            await asyncio.to_thread(service.register, Subscription("a", "/a"), Delivery(endpoint="e"))
+            with psycopg.connect(empty_database(server)) as elsewhere, psycopg.connect(database) as here:
+                for connection in (elsewhere, here):
+                    connection.execute("CREATE TABLE report AS SELECT 1")
+                sql(database, "BEGIN", insert, "ROLLBACK")
+                await service.publish(Document("first", "<a/>"))
+                await soon(lambda: receiver.documents() == ["first"])
+                here.execute(insert)
+            await soon(lambda: receiver.documents() == ["first", "late"])
+
+    asyncio.run(run())
+
+
+def test_two_services_in_two_schemas_behind_pgbouncer(
+    opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each has its store to itself, and leaves nothing in the pool's sessions."""
+    monkeypatch.setattr("sardonyx.service.exclusive._PATIENCE_SECONDS", 0.3)
+
+    async def run(url: str) -> None:
+        other = make(tmp_path / "other", store=url, schema="two")
+        await other.start()
+        async with opened(store=url, schema="one") as service, receiving() as receiver:
+            await endpoints.put(service, "e", receiver.url)
+            await asyncio.to_thread(service.register, Subscription("a", "/a"), Delivery(endpoint="e"))
+            for name in "abcdefgh":
+                await service.publish(Document(name, "<a/>"))
+            assert (await other.publish(Document("other", "<a/>"))).subscriptions == ()
+            await soon(lambda: receiver.documents() == list("abcdefgh"))
+            await service.keep_claim()
+            for route in (url, database):
+                with Store(route, schema="one") as store, pytest.raises(SettingsError, match="another process serves"):
+                    await asyncio.to_thread(Claim, store, tmp_path)
+            claims = "SELECT backend_xid, backend_xmin FROM pg_stat_activity JOIN pg_locks USING (pid)"
+            here = "WHERE locktype = 'advisory' AND datname = current_database() AND state <> 'active'"
+            await soon(lambda: sql(database, f"{claims} {here}") == [(None, None)] * 2)
+        await other.close()
+
+    with pooled(database) as url:
+        asyncio.run(run(url))

@@ -6,11 +6,9 @@ import os
 import signal
 import socket
 import threading
-import uuid
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
 import requests
 from click.testing import CliRunner
@@ -40,17 +38,14 @@ def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_it_stops_while_the_database_does_not_answer(tmp_path: Path, server: str) -> None:
+def test_it_stops_while_the_database_does_not_answer(tmp_path: Path, server: str, database: str) -> None:
     """An endpoint and a feed that do not answer hold it up no longer."""
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
     folder = Path(server.partition("host=")[2])
     postmaster = int((folder / "data" / "postmaster.pid").read_text().split()[0])
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"http://127.0.0.1:{silent.getsockname()[1]}/"
         streams = {"news": {"sources": [{"feed": address}]}}
-        with serving(tmp_path, store=server.replace("/postgres?", f"/{name}?"), streams=streams) as process:
+        with serving(tmp_path, store=database, streams=streams) as process:
 
             def put(path: str, **content: Any) -> None:
                 requests.put(f"{process.url}/v1/{path}", headers=process.headers, **content).raise_for_status()

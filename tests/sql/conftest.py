@@ -1,20 +1,21 @@
-"""Databases for the tests here: each test gets an empty one."""
+"""Databases for the tests here: each test gets one that an application uses, and must leave its objects alone."""
 
 from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import psycopg
 import pytest
 
 from sardonyx import Document
 from sardonyx.relational import Matcher, install, update
 from sardonyx.store import Store
 from tests.sql import postgresql
+from tests.support.databases import postgresql_in_use, sqlite_in_use
 
 ALONE = "postgresql alone"
 SPARK = pytest.param("spark", marks=(pytest.mark.spark, pytest.mark.timeout(900)))
@@ -26,7 +27,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Starting PostgreSQL takes some seconds, and fetching it the first time takes more."""
     for item in items:
         parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
-        if {"postgresql", ALONE} & set(map(str, parameters)) or "postgresql_store" in getattr(item, "fixturenames", ()):
+        if {"postgresql", ALONE} & set(map(str, parameters)) or "server" in getattr(item, "fixturenames", ()):
             item.add_marker(pytest.mark.slow)
 
 
@@ -48,12 +49,16 @@ def session() -> Iterator[Any]:
 
 
 @pytest.fixture
-def postgresql_store(server: str) -> Iterator[Store]:
+def database(server: str) -> Iterator[str]:
+    """The URL of a PostgreSQL database that an application uses."""
+    with postgresql_in_use(server) as url:
+        yield url
+
+
+@pytest.fixture
+def postgresql_store(database: str) -> Iterator[Store]:
     """An empty store in PostgreSQL."""
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(server, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-    with Store(server.replace("/postgres?", f"/{name}?")) as store:
+    with Store(database) as store:
         yield store
 
 
@@ -63,7 +68,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Store]:
     if request.param == "postgresql":
         yield request.getfixturevalue("postgresql_store")
     else:
-        with Store(tmp_path / "store.db") as made:
+        with sqlite_in_use(tmp_path / "store.db") as path, Store(path) as made:
             yield made
 
 
@@ -115,25 +120,23 @@ Open = Callable[[], tuple[Store, Any]]
 @pytest.fixture
 def opened(engine: str, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Open]:
     """A function that opens an empty store and its matcher on the test's `engine`."""
-    things: list[Any] = []
+    stack = ExitStack()
 
     def open_one() -> tuple[Store, Any]:
         if engine in ("postgresql", ALONE):
             store = request.getfixturevalue("postgresql_store")
             store.unregister([name for _, name, *_ in _subscriptions(store)])
         else:
-            store = Store(tmp_path / f"{len(things)}.db")
-            things.append(store)
+            path = stack.enter_context(sqlite_in_use(tmp_path / f"{uuid.uuid4().hex}.db"))
+            store = stack.enter_context(Store(path))
         if engine == ALONE:
             return store, Alone(store)
         databases = {"duckdb": lambda: "duckdb", "spark": lambda: request.getfixturevalue("session")}
         matcher = Matcher(store, databases.get(engine, lambda: None)())
-        things.append(matcher)
-        return store, matcher
+        return store, stack.enter_context(closing(matcher))
 
-    yield open_one
-    for thing in reversed(things):
-        thing.close()
+    with stack:
+        yield open_one
 
 
 def _subscriptions(store: Store) -> list[Any]:

@@ -69,7 +69,7 @@ def running() -> Iterator[str]:
         run(programs / "initdb", "-D", data, "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync")
         settings = f"-c listen_addresses='' -c unix_socket_directories={folder} -c fsync=off"
         # Room for the index of a million subscriptions; it is taken only when it is used.
-        settings += " -c shared_buffers=1GB"
+        settings += " -c shared_buffers=1GB -c max_prepared_transactions=2"
         control = (programs / "pg_ctl", "-D", data, "-w", "-l", folder / "log")
         started = time.monotonic()
         try:

@@ -42,9 +42,7 @@ def test_odd_queries(engine: str, opened: Open) -> None:
     oracle = Broker(BrokerSettings(matcher="naive"))
     for one in (store, oracle):
         assert one.register_many(given).refused == ()
-    # An index of PostgreSQL has no room for the names of these documents, either.
-    documents = DOCUMENTS[: 3 if engine == ALONE else None]
-    assert matcher.match_batch(documents).ids() == oracle.match_batch(documents).ids()
+    assert matcher.match_batch(DOCUMENTS).ids() == oracle.match_batch(DOCUMENTS).ids()
 
 
 def test_very_long_queries_are_not_for_libxml2() -> None:
@@ -63,6 +61,8 @@ def test_an_error_of_one_is_its_own(postgresql_store: Store, delay: timedelta | 
     store.register_many([("plain", "/a"), ("checked", "/a[not(b)]"), ("failing", "/a[not(c)]")], delay=delay)
     install(store)
     with store.writing() as connection:
+        # So one document fails as a whole.
+        connection.exec_driver_sql("ALTER TABLE tag_path ADD CHECK (length(text) < 1000)")
         connection.exec_driver_sql(
             "UPDATE verification SET xpath = 'boolean(/a[$x])' "
             "WHERE number = (SELECT number FROM subscription WHERE subscription_id = 'failing')"

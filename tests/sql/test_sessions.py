@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from hashlib import sha256
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from sqlalchemy.exc import InternalError, OperationalError, ProgrammingError
 
 from sardonyx import Broker, BrokerSettings, Document
+from sardonyx.cli import main
 from sardonyx.errors import SettingsError
-from sardonyx.relational import install, listen, update
+from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store
 from tests.sql.test_embedded import insert, letters, notified
 from tests.sql.test_waiting import SOON, make, told
+from tests.support.databases import empty_database, sql, unchanged
 
 INSERT = "INSERT INTO document (document_id, payload) VALUES (%s, %s)"
 
@@ -187,9 +192,95 @@ def test_a_database_from_another_server(postgresql_store: Store) -> None:
     install(store)
     insert(store, [Document("1", "<a/>")])
     run(store, "UPDATE notification SET transaction = '1000000000000'")
-    assert list(listen(store, timeout=0)) == []
+    assert [news.document_id for _, news in listen(store, timeout=0)] == ["1"]
     install(store)
     insert(store, [Document("2", "<a/>")])
     assert [news.document_id for _, news in listen(store, timeout=0)] == ["1", "2"]
     with pytest.raises(SettingsError, match="from the beginning"):
         next(listen(store, Position(1_000_000_000_000, 1), timeout=0))
+
+
+def test_functions_under_any_search_path(postgresql_store: Store, database: str) -> None:
+    """`archive` has tables of our names, and a materialized view is filled with a restricted path."""
+    postgresql_store.register_many([("late", "/a[not(b)]")], delay=SOON)
+    install(postgresql_store)
+    insert(postgresql_store, [Document("1", "<a/>")])
+    assert sql(database, "SET search_path = archive", "SELECT public.match_waiting()") == [(1,)]
+    assert sql(database, "CREATE MATERIALIZED VIEW m AS SELECT notifications_of(1)", "TABLE m") == [("late",)]
+
+
+def test_roles_that_own_nothing(database: str) -> None:
+    """The documented privileges suffice to change subscriptions, and SELECT to match and listen."""
+    with Store(database, schema="sardonyx") as store:
+        install(store)
+    sql(
+        database,
+        "CREATE ROLE editor LOGIN; CREATE ROLE analyst LOGIN; GRANT USAGE ON SCHEMA sardonyx TO editor, analyst",
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA sardonyx TO editor",
+        "GRANT USAGE ON ALL SEQUENCES IN SCHEMA sardonyx TO editor",
+        "GRANT SELECT ON ALL TABLES IN SCHEMA sardonyx TO analyst",
+        "SELECT nextval('sardonyx.notification_number_seq')",
+    )
+    with Store(database.replace("postgres@", "editor@"), schema="sardonyx") as store:
+        store.register_many([("a", "/a")])
+        update(store)
+        insert(store, [Document("1", "<a/>")])
+    with (
+        Store(database.replace("postgres@", "analyst@"), schema="sardonyx") as store,
+        closing(Matcher(store)) as matcher,
+    ):
+        assert matcher.match_batch(["<a/>"]).ids() == [["a"]]
+        assert [news.document_id for _, news in listen(store, timeout=0)] == ["1"]
+
+
+def test_a_database_in_latin1(server: str) -> None:
+    """`install` refuses it before writing; a process matches there."""
+    url = empty_database(server, "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+    with unchanged(url, may_add=False):
+        done = CliRunner().invoke(main, ["relational", "install", url])
+    assert done.exit_code == 2 and "LATIN1" in done.output
+    with Store(url) as store, closing(Matcher(store)) as matcher:
+        store.register_many([("é", "/é[. = 'é']")])
+        assert matcher.match_batch(["<é>é</é>"]).ids() == [["é"]]
+
+
+def test_only_new_paths_are_compared(postgresql_store: Store) -> None:
+    """Comparing an old one again would bring back its rows."""
+    store = postgresql_store
+    store.register_many([("old", "//a")])
+    install(store)
+    insert(store, [Document("1", "<a><b/></a>")])
+    assert run(store, "DELETE FROM path_match RETURNING 1")
+    store.register_many([("new", "//b")])
+    update(store)
+    assert run(store, "SELECT text FROM path_match JOIN linear_path USING (path)") == [("//b",)]
+
+
+def test_inserts_pass_an_update_that_waits(postgresql_store: Store) -> None:
+    """It waits for an open inserter only if it has new paths, and then sees the tag paths of all who passed."""
+    store = postgresql_store
+    store.register_many([("a", "/a")])
+    install(store)
+    with ThreadPoolExecutor(2) as pool:
+        with store.writing() as slow:
+            slow.exec_driver_sql(INSERT, ("slow", b"<a/>"))
+            store.register_many([("same path", "/a")])
+            pool.submit(update, store).result(timeout=60)
+            store.register_many([("b", "/b")])
+            updating = pool.submit(update, store)
+            while not run(store, "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"):
+                assert not updating.done()
+            pool.submit(insert, store, [Document("passing", "<b/>")]).result(timeout=60)
+        updating.result()
+    insert(store, [Document("later", "<b/>")])
+    assert notified(store) == {"slow": ["a"], "later": ["b"]}
+
+
+def test_long_tag_paths_and_long_numbers(postgresql_store: Store) -> None:
+    """A path that no B-tree has room for, and a number with more digits than a double."""
+    store, number = postgresql_store, "20180326375204011678275"
+    store.register_many([("deep", "//*[@k = 1]"), ("long", f"/a/b[1][. = {number}]")])
+    install(store)
+    deep = "".join(f"<e xmlns='urn:{sha256(bytes(n)).hexdigest()}'>" for n in range(90)) + "<e k='1'/>" + "</e>" * 90
+    insert(store, [Document("1", deep), Document("2", f"<a><b>{number}</b></a>")])
+    assert (notified(store), letters(store)) == ({"1": ["deep"], "2": ["long"]}, [])

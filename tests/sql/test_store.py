@@ -322,13 +322,12 @@ def test_joins_meet_each_document_once(store: Store) -> None:
 def test_tables_of_others_stay(store: Store) -> None:
     """Also one that has the name through which subscriptions come."""
     with store.writing() as connection:
-        connection.exec_driver_sql("CREATE TABLE incoming AS SELECT 7 AS number")
+        connection.exec_driver_sql("CREATE TABLE sardonyx_incoming AS SELECT 7 AS number")
     for _ in range(2):
         store.register_many([("1", "/a")])
         assert store.unregister(["1", "2"]) == ["2"]
-    store.engine.dispose()
     with store.reading() as connection:
-        assert connection.exec_driver_sql("SELECT number FROM incoming").scalar() == 7
+        assert connection.exec_driver_sql("SELECT number FROM sardonyx_incoming").scalar() == 7
 
 
 def test_the_log_of_sqlite_is_moved_into_the_database(tmp_path: Path) -> None:

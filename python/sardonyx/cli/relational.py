@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
@@ -18,13 +18,30 @@ from sardonyx.tabular import Defaults
 
 if TYPE_CHECKING:
     from sardonyx.store import Store
+    from sardonyx.store.catalog import Catalog
 
 STORE = click.argument("store", metavar="STORE")
+SCHEMA = click.option(
+    "--schema", metavar="NAME",
+    help="The PostgreSQL schema for everything that Sardonyx creates.  [default: by the search path]",
+)  # fmt: skip
 
 
 @contextmanager
-def _opened(name: str, makes: bool = False) -> Iterator[Store]:
-    """A store; errors of the library and of the database end the command. Only with `makes` a new file is made."""
+def _opened(
+    name: str, schema: str | None, check: Callable[[Catalog], None] | None = None, makes: bool = False
+) -> Iterator[Store]:
+    """A store; errors of the library and of the database end the command. Only with `makes` a new file is made.
+
+    `check` may refuse the database before anything is written to it.
+    """
+
+    def precheck(catalog: Catalog) -> None:
+        if not makes:
+            _check_schema(catalog)
+        if check is not None:
+            check(catalog)
+
     with common.failures():
         # Its packages are an extra, and take a while to load.
         from sardonyx.store import Store
@@ -41,11 +58,28 @@ def _opened(name: str, makes: bool = False) -> Iterator[Store]:
 
             databases.append(psycopg.Error)
         try:
-            with Store(name) as opened:
+            with Store(name, schema=schema, precheck=precheck) as opened:
                 yield opened
         except tuple(databases) as error:
             cause = getattr(error, "orig", None) or error
             raise click.ClickException(f"{name}: {cause}") from error
+
+
+def _check_schema(catalog: Catalog) -> None:
+    """A mistyped or forgotten --schema must not create a second, empty store."""
+    from sardonyx.store.schema import has_store, schemas_with_stores
+
+    if catalog.dialect == "postgresql" and not has_store(catalog):
+        others = schemas_with_stores(catalog)
+        if others or catalog.namespace.is_explicit:
+            advice = f"use --schema with one of: {', '.join(others)}" if others else "register subscriptions first"
+            raise click.UsageError(f"no store in the schema {catalog.namespace.schema}; {advice}")
+
+
+def _check_matching(catalog: Catalog) -> None:
+    from sardonyx.relational.tables import MATCHING
+
+    catalog.check(MATCHING)
 
 
 def _delay(_context: click.Context, parameter: click.Parameter, seconds: float | None) -> timedelta | None:
@@ -59,7 +93,8 @@ def _delay(_context: click.Context, parameter: click.Parameter, seconds: float |
 def relational() -> None:
     """Keep subscriptions in a database, and match there.
 
-    STORE is a file of SQLite, or the URL of a PostgreSQL database, such as postgresql://user@host/name.
+    STORE is a file of SQLite, or the URL of a PostgreSQL database, such as postgresql://user@host/name. In a database
+    that holds other tables, give every command --schema sardonyx.
 
     \b
     Examples:
@@ -73,6 +108,7 @@ def relational() -> None:
 
 @relational.command()
 @STORE
+@SCHEMA
 @common.sources_option()
 @click.option(
     "-n", "--namespace", "namespaces", multiple=True, callback=common.pairs("PREFIX=URI"), metavar="PREFIX=URI",
@@ -84,7 +120,12 @@ def relational() -> None:
 )  # fmt: skip
 @click.pass_context
 def register(
-    context: click.Context, store: str, sources: tuple[Path, ...], namespaces: dict[str, str], delay: timedelta | None
+    context: click.Context,
+    store: str,
+    schema: str | None,
+    sources: tuple[Path, ...],
+    namespaces: dict[str, str],
+    delay: timedelta | None,
 ) -> None:
     """Register the subscriptions of files in STORE; those of the same ids are replaced.
 
@@ -93,7 +134,7 @@ def register(
       sardonyx relational register rules.db -s rules.csv
       sardonyx relational register postgresql://localhost/shop -s rules.csv --delay 3600
     """
-    with _opened(store, makes=True) as opened:
+    with _opened(store, schema, _check_matching, makes=True) as opened:
         from sardonyx.relational import Matcher
 
         refused = 0
@@ -126,15 +167,16 @@ def register(
 
 @relational.command()
 @STORE
+@SCHEMA
 @click.argument("subscription_ids", nargs=-1, required=True, metavar="ID...")
-def unregister(store: str, subscription_ids: tuple[str, ...]) -> None:
+def unregister(store: str, schema: str | None, subscription_ids: tuple[str, ...]) -> None:
     """Remove subscriptions from STORE.
 
     \b
     Examples:
       sardonyx relational unregister rules.db big-orders books
     """
-    with _opened(store) as opened:
+    with _opened(store, schema, _check_matching) as opened:
         from sardonyx.relational import update
 
         for name in opened.unregister(subscription_ids):
@@ -144,7 +186,8 @@ def unregister(store: str, subscription_ids: tuple[str, ...]) -> None:
 
 @relational.command("match-waiting")
 @STORE
-def match_waiting(store: str) -> None:
+@SCHEMA
+def match_waiting(store: str, schema: str | None) -> None:
     """Make the notifications that may wait, as soon as the first of them is due.
 
     Run it again and again, by cron for example: it does nothing before. A PostgreSQL that matches by itself can
@@ -154,7 +197,7 @@ def match_waiting(store: str) -> None:
     Examples:
       sardonyx relational match-waiting rules.db
     """
-    with _opened(store) as opened:
+    with _opened(store, schema) as opened:
         from sardonyx.store import match_waiting
 
         report = match_waiting(opened)
@@ -166,17 +209,18 @@ def match_waiting(store: str) -> None:
 
 @relational.command()
 @STORE
+@SCHEMA
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.option("--stream", metavar="NAME", help="The stream that the documents belong to.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a step.")
-def explain(store: str, documents: tuple[str, ...], stream: str | None, as_json: bool) -> None:
+def explain(store: str, schema: str | None, documents: tuple[str, ...], stream: str | None, as_json: bool) -> None:
     """Show the SQL that matches each DOCUMENT, the database's own plans, and how many rows each step gives.
 
     \b
     Examples:
       sardonyx relational explain rules.db message.xml
     """
-    with _opened(store) as opened:
+    with _opened(store, schema, _check_matching) as opened:
         from sardonyx.relational import Matcher
         from sardonyx.settings import Limits
 
@@ -198,11 +242,13 @@ def explain(store: str, documents: tuple[str, ...], stream: str | None, as_json:
 
 @relational.command()
 @click.argument("store", metavar="[STORE]", required=False)
+@SCHEMA
 @click.option("--print", "prints", is_flag=True, help="Only print the SQL.")
-def install(store: str | None, prints: bool) -> None:
+def install(store: str | None, schema: str | None, prints: bool) -> None:
     """Let the PostgreSQL of STORE match by itself: INSERT INTO document then makes the notifications.
 
-    They are stored in the same transaction, and told on the channel "notification". It may be run again.
+    They are stored in the same transaction, and told on the channel "notification" (with --schema NAME:
+    "NAME.notification"). It may be run again.
 
     \b
     Examples:
@@ -212,34 +258,36 @@ def install(store: str | None, prints: bool) -> None:
     from sardonyx.relational import installation
 
     if prints:
-        click.echo(installation.statements())
+        with common.failures():
+            click.echo(installation.statements(schema))
         return
     if store is None:
         raise click.UsageError("STORE is missing")
-    with _opened(store) as opened:
+    with _opened(store, schema, installation.check_installing, makes="://" in store) as opened:
         installation.install(opened)
 
 
 @relational.command()
 @STORE
+@SCHEMA
 @click.option("--after", default="0,0", metavar="POSITION", help="Go on behind this position, as printed before.")
 @click.option("--timeout", type=float, metavar="SECONDS", help="End when nothing came for so long.")
-def listen(store: str, after: str, timeout: float | None) -> None:
+def listen(store: str, schema: str | None, after: str, timeout: float | None) -> None:
     """Print the notifications of a PostgreSQL that matches by itself, as JSON lines, and then each new one.
 
     \b
     Examples:
       sardonyx relational listen postgresql://localhost/shop
     """
-    from sardonyx.relational import installation
+    from sardonyx.relational import listening
 
     try:
         transaction, number = map(int, after.split(","))
     except ValueError:
         raise click.BadParameter("it must be two numbers with a comma", param_hint="--after") from None
-    with _opened(store) as opened:
-        start = installation.Position(transaction, number)
-        for position, news in installation.listen(opened, start, timeout):
+    with _opened(store, schema, listening.check_listening) as opened:
+        start = listening.Position(transaction, number)
+        for position, news in listening.listen(opened, start, timeout):
             fields = {
                 "position": f"{position.transaction},{position.number}",
                 "notification_id": news.notification_id,

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from sardonyx.cli import common
+from sardonyx.cli.relational import SCHEMA
 
 DATA = click.option(
     "--data", type=click.Path(file_okay=False, path_type=Path), metavar="DIR",
@@ -29,7 +30,15 @@ CONFIG = click.option(
 @click.option(
     "--port", type=click.IntRange(0, 65535), help="The port to listen on; 0 takes a free one.  [default: 8484]"
 )
-def serve(data: Path | None, config: str | None, profile: str | None, feeds: tuple[str, ...], port: int | None) -> None:
+@SCHEMA
+def serve(
+    data: Path | None,
+    config: str | None,
+    profile: str | None,
+    feeds: tuple[str, ...],
+    port: int | None,
+    schema: str | None,
+) -> None:
     """Publish and subscribe over HTTP and in the browser, with one process and one folder.
 
     It listens on this machine alone, and prints a link to sign in with. Programs use the key in the file DIR/key.
@@ -44,7 +53,7 @@ def serve(data: Path | None, config: str | None, profile: str | None, feeds: tup
         from sardonyx.service import ServiceSettings
         from sardonyx.service.running import run
 
-        given: dict[str, Any] = {"data": data, "port": port}
+        given: dict[str, Any] = {"data": data, "port": port, "schema": schema}
         settings = ServiceSettings.read(config, **given)
         if profile or feeds:
             stream = {"profile": profile, "sources": [{"feed": feed} for feed in feeds]}

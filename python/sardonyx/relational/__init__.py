@@ -3,7 +3,8 @@
 Needs the extra `relational`. docs/relational.md says when it is worth it.
 """
 
-from sardonyx.relational.installation import install, listen
+from sardonyx.relational.installation import install
+from sardonyx.relational.listening import listen
 from sardonyx.relational.matcher import Matcher, StepReport
 from sardonyx.relational.population import update
 

@@ -5,9 +5,11 @@ Both scan what they join with, so a single document costs as much as a thousand.
 
 from __future__ import annotations
 
+import os
 import tempfile
+import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import duckdb
@@ -16,20 +18,35 @@ import pyarrow as pa
 from sardonyx.relational.databases import Connection, Reader
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import TABLES
+from sardonyx.store.catalog import Catalog, Component
+from sardonyx.store.namespace import Namespace, identifier
 
 __all__ = ["DuckdbConnection", "SparkConnection", "open_duckdb"]
 
-_SUBSCRIPTION = """
-CREATE TABLE IF NOT EXISTS subscription (number INTEGER, subscription_id TEXT, query TEXT, namespaces TEXT,
-ignore_namespaces BOOLEAN, stream TEXT, language TEXT, notify_empty BOOLEAN)
-"""
+_COLUMNS = {
+    "subscription": {
+        "number": "INTEGER",
+        "subscription_id": "TEXT",
+        "query": "TEXT",
+        "namespaces": "TEXT",
+        "ignore_namespaces": "BOOLEAN",
+        "stream": "TEXT",
+        "language": "TEXT",
+        "notify_empty": "BOOLEAN",
+    },
+    **{name: table.columns for name, table in TABLES.items()},
+}
+_SALT = uuid.uuid4()
 _SPILLED = "16GB"
 """A statement that needs more room on the disk fails, where DuckDB would fill the disk."""
 
 
 def open_duckdb(path: str = ":memory:") -> duckdb.DuckDBPyConnection:
     """A database of DuckDB with bounded use of the disk."""
-    folder = tempfile.gettempdir()
+    # DuckDB deletes all spill files in this folder, so each database gets its own, which DuckDB creates and removes.
+    # Connections of one process to one file must agree on it.
+    name = uuid.uuid4() if path == ":memory:" else uuid.uuid5(_SALT, ascii((os.getpid(), os.path.realpath(path))))
+    folder = os.path.join(tempfile.gettempdir(), f"sardonyx-duckdb-{name}")
     return duckdb.connect(path, config={"temp_directory": folder, "max_temp_directory_size": _SPILLED})
 
 
@@ -38,9 +55,17 @@ class DuckdbConnection(Connection):
 
     dialect = "duckdb"
     has_store = False
+    component = Component(_COLUMNS)
 
-    def __init__(self, database: duckdb.DuckDBPyConnection) -> None:
+    def __init__(self, database: duckdb.DuckDBPyConnection, schema: str | None = None) -> None:
         self._raw = database.cursor()
+        self.catalog = Catalog("duckdb", self.execute, Namespace(schema or "main"))
+        if schema is not None:
+            # Alone, the name is ambiguous if the file is called the same.
+            ((name,),) = self.execute("SELECT current_database()")
+            qualified = f"{identifier(name)}.{identifier(schema)}"
+            self.execute(f"CREATE SCHEMA IF NOT EXISTS {qualified}")
+            self.execute(f"USE {qualified}")
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         return self._raw.execute(statement).fetchall()
@@ -64,11 +89,9 @@ class DuckdbConnection(Connection):
     def fill(self, name: str, select: str) -> None:
         self.execute(f"CREATE OR REPLACE TEMPORARY TABLE {name} AS {select}")
 
-    def make_tables(self) -> None:
-        self.execute(_SUBSCRIPTION)
-        for name, table in TABLES.items():
-            columns = ", ".join(f"{column} {kind}" for column, kind in table.columns.items())
-            self.execute(f"CREATE TABLE IF NOT EXISTS {name} ({columns})")
+    def _create(self, name: str) -> None:
+        columns = ", ".join(f"{column} {kind}" for column, kind in _COLUMNS[name].items())
+        self.execute(f"CREATE TABLE {name} ({columns})")
 
     def tidy(self) -> None:
         for name in ("range_filter", "condition_filter"):
@@ -111,7 +134,7 @@ class SparkConnection(Reader):
         """Copies the tables if they have changed; the copies stay as they are."""
         version = self.state()[0]
         if version != self._version:
-            for name in ("subscription", *TABLES):
+            for name in _COLUMNS:
                 rows = self._kept.rows(name)
                 self._spark.catalog.dropTempView(name)
                 self._spark.createDataFrame(rows).cache().createOrReplaceTempView(name)
@@ -131,3 +154,7 @@ class SparkConnection(Reader):
 
     def close(self) -> None:
         self._kept.close()
+        # The cache is shared with the user's session. That may have been stopped, and has then released it.
+        with suppress(Exception):
+            for name in _COLUMNS:
+                self._spark.catalog.dropTempView(name)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -14,8 +15,10 @@ import psycopg
 import pyarrow as pa
 
 from sardonyx.relational.steps import translated
-from sardonyx.relational.tables import TABLES, TEMPORARY_TABLES, Table
-from sardonyx.store import Store, bulk
+from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
+from sardonyx.store import Store, bulk, engines
+from sardonyx.store.catalog import Catalog, Component
+from sardonyx.store.namespace import Lock, Namespace
 
 __all__ = ["Busy", "Connection", "Reader", "connected"]
 
@@ -31,6 +34,8 @@ class Reader(ABC):
     """The name of its dialect in sqlglot."""
     has_store: ClassVar[bool] = True
     """Whether the table `subscription` of the store is in the same database."""
+    keeps_temporary_tables = True
+    """Whether temporary tables outlive a transaction."""
 
     @abstractmethod
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
@@ -77,13 +82,27 @@ class Reader(ABC):
 class Connection(Reader):
     """A connection that changes the lasting tables, too."""
 
+    component: ClassVar[Component] = MATCHING
+    """The lasting tables."""
+    catalog: Catalog
+    """The schema that holds them."""
+
     @abstractmethod
     def append(self, name: str, rows: pa.Table) -> None:
         """Add rows to a lasting table."""
 
-    @abstractmethod
+    def missing_tables(self) -> set[str]:
+        """The lasting tables that do not exist yet. Raises `SettingsError` if the user has one of their names."""
+        return self.catalog.check(self.component)
+
     def make_tables(self) -> None:
-        """Make the lasting tables, if they are not there yet."""
+        """Create the `missing_tables`."""
+        for name in sorted(self.missing_tables()):
+            self._create(name)
+
+    @abstractmethod
+    def _create(self, name: str) -> None:
+        """Create a lasting table with its indexes."""
 
     @abstractmethod
     def tidy(self) -> None:
@@ -114,38 +133,57 @@ class _StoredConnection(Connection):
     end_of_keyed: ClassVar[str] = ""
     empty: ClassVar[str] = "DELETE FROM"
     insert: ClassVar[str] = "INSERT INTO"
+    temporary_schema: ClassVar[str] = "temp"
 
-    def __init__(self, raw: Any) -> None:
+    def __init__(self, raw: Any, catalog: Catalog) -> None:
         self._raw = raw
-        for name, table in TEMPORARY_TABLES.items():
-            self._make_table(f"TEMPORARY TABLE {name}", table)
+        self.catalog = catalog
+        self._temporary: set[str] = set()
 
-    def _make_table(self, what: str, table: Table) -> None:
+    @contextmanager
+    def transaction(self, writes: bool = False, patience: float = 3600) -> Iterator[None]:
+        surviving = set(self._temporary)
+        try:
+            with super().transaction(writes, patience):
+                yield
+            if self.keeps_temporary_tables:
+                surviving = self._temporary
+        finally:
+            self._temporary = surviving
+
+    def _make_table(self, what: str, table: Table, options: str = "") -> None:
         columns = [
             f"{name} {kind}{self.collation if kind == 'TEXT' else ''} NOT NULL" for name, kind in table.columns.items()
         ]
         if table.key:
             columns.append(f"PRIMARY KEY ({', '.join(table.key)})")
-        self.execute(f"CREATE {what} ({', '.join(columns)}){self.end_of_keyed if table.key else ''}")
+        self.execute(f"CREATE {what} ({', '.join(columns)}){self.end_of_keyed if table.key else ''}{options}")
 
-    def make_tables(self) -> None:
-        for name, table in TABLES.items():
-            self._make_table(f"TABLE IF NOT EXISTS {name}", table)
-            for columns in table.indexes:
-                index = f"{name}_{'_'.join(columns)}"
-                self.execute(f"CREATE INDEX IF NOT EXISTS {index} ON {name} ({', '.join(columns)})")
+    def _create(self, name: str) -> None:
+        self._make_table(f"TABLE {name}", TABLES[name])
+        for index, columns in TABLES[name].named_indexes(name).items():
+            self.execute(f"CREATE INDEX {index} ON {name} ({', '.join(columns)})")
+
+    def _clear(self, name: str) -> None:
+        """Empty a temporary table, or create it."""
+        if name in self._temporary:
+            self.execute(f"{self.empty} {self.temporary_schema}.{name}")
+        else:
+            options = "" if self.keeps_temporary_tables else " ON COMMIT DROP"
+            self._make_table(f"TEMPORARY TABLE {name}", TEMPORARY_TABLES[name], options)
+            self._temporary.add(name)
 
     def append(self, name: str, rows: pa.Table) -> None:
         bulk.append(self._raw, name, rows)
 
     def put(self, name: str, rows: pa.Table) -> None:
-        self.execute(f"{self.empty} {name}")
-        self.append(name, rows)
+        self._clear(name)
+        bulk.append(self._raw, name, rows, self.temporary_schema)
 
     def fill(self, name: str, select: str) -> None:
         columns = ", ".join(TEMPORARY_TABLES[name].columns)
-        self.execute(f"{self.empty} {name}")
-        self.execute(f"{self.insert} {name} ({columns}) {translated(select, self.dialect)}")
+        self._clear(name)
+        self.execute(f"{self.insert} {self.temporary_schema}.{name} ({columns}) {translated(select, self.dialect)}")
 
     def close(self) -> None:
         self._raw.close()
@@ -157,6 +195,9 @@ class SqliteConnection(_StoredConnection):
     dialect = "sqlite"
     end_of_keyed = " WITHOUT ROWID"
     insert = "INSERT OR IGNORE INTO"
+
+    def __init__(self, raw: Any) -> None:
+        super().__init__(raw, Catalog("sqlite", self.execute, Namespace()))
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         return self._raw.execute(statement).fetchall()  # type: ignore[no-any-return]
@@ -185,6 +226,9 @@ class SqliteConnection(_StoredConnection):
             self.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
         except sqlite3.OperationalError as error:
             raise Busy(str(error)) from error
+        finally:
+            # Outside of WAL mode the commit waits for readers.
+            self.execute("PRAGMA busy_timeout = 3600000")
 
     def tidy(self) -> None:
         self.execute("PRAGMA wal_checkpoint(PASSIVE)")
@@ -214,26 +258,32 @@ class PostgresqlConnection(_StoredConnection):
     collation = ' COLLATE "C"'
     # Deleted rows would stay in the way until somebody vacuums.
     empty = "TRUNCATE"
+    temporary_schema = "pg_temp"
 
-    def __init__(self, raw: Any) -> None:
-        raw.autocommit = True
-        super().__init__(raw)
-        for method in ("hashjoin", "mergejoin", "seqscan", "bitmapscan"):
-            self.execute(f"SET enable_{method} = off")
+    def __init__(self, raw: Any, namespace: Namespace) -> None:
+        super().__init__(raw, Catalog("postgresql", self.execute, namespace))
+        self.keeps_temporary_tables = not engines.is_pooled(raw)
+        disabled = ("enable_hashjoin", "enable_mergejoin", "enable_seqscan", "enable_bitmapscan", "jit")
+        self._settings = "; ".join([namespace.set_search_path(), *(f"SET LOCAL {name} = off" for name in disabled)])
+        self._executing = threading.Lock()
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
-        cursor = self._raw.execute(statement)
+        with self._executing:
+            if self._raw.info.transaction_status == psycopg.pq.TransactionStatus.IDLE:
+                # Statements that are sent together share a transaction, which a BEGIN among them keeps open.
+                cursor = self._raw.execute(f"{self._settings}; {statement}", prepare=False).set_result(-1)
+            else:
+                cursor = self._raw.execute(statement)
         return cursor.fetchall() if cursor.description else []
 
     def _begin(self, writes: bool, patience: float) -> None:
+        self.execute(f"BEGIN ISOLATION LEVEL {'READ COMMITTED' if writes else 'REPEATABLE READ'}")
         if not writes:
-            self.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
             return
-        self.execute("BEGIN")
         self.execute(f"SET LOCAL lock_timeout = {int(patience * 1000)}")
         try:
             # Two that apply the same changes at once would fail.
-            self.execute("SELECT pg_advisory_xact_lock(7305806225)")
+            self.execute(f"SELECT pg_advisory_xact_lock({self.catalog.namespace.lock(Lock.MATCHING_TABLES)})")
         except psycopg.errors.LockNotAvailable as error:
             self.execute("ROLLBACK")
             raise Busy(str(error)) from error
@@ -241,7 +291,7 @@ class PostgresqlConnection(_StoredConnection):
     def tidy(self) -> None:
         # Only what was vacuumed can be read from an index alone.
         for name in TABLES:
-            self.execute(f"VACUUM (ANALYZE) {name}")
+            self._raw.execute(f"VACUUM (ANALYZE) {self.catalog.namespace.qualified(name)}")
 
     def plan(self, select: str) -> str:
         return "\n".join(row[0] for row in self.execute(f"EXPLAIN {translated(select, self.dialect)}"))
@@ -249,7 +299,7 @@ class PostgresqlConnection(_StoredConnection):
 
 def connected(store: Store) -> Connection:
     """A connection of its own to the database of a store."""
-    pooled = store.engine.raw_connection()
-    raw = pooled.driver_connection
-    pooled.detach()
-    return SqliteConnection(raw) if store.engine.dialect.name == "sqlite" else PostgresqlConnection(raw)
+    raw = engines.private_connection(store.engine)
+    return (
+        SqliteConnection(raw) if store.engine.dialect.name == "sqlite" else PostgresqlConnection(raw, store.namespace)
+    )

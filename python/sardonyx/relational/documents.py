@@ -60,7 +60,7 @@ class Shredder:
         if not self._is_written:
             for name, rows in self._matches.items():
                 put(name, rows)
-            self._is_written = True
+            self._is_written = self._connection.keeps_temporary_tables
 
         is_text = self._asked["="][tag] & np.asarray(values["text"].is_valid())
         is_number = np.asarray(values["number"].is_valid())

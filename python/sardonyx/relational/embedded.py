@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 
 import psycopg
 import pyarrow as pa
@@ -11,46 +12,67 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.relational.databases import Busy, Connection
 from sardonyx.relational.expressions import standalone
+from sardonyx.store.components import INSTALLATION
 
 __all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed"]
 
-_LOCK = 7305806224
-"""The advisory lock that `tag_path_numbers` takes as well."""
+_LOCK_PATHS = (
+    "SELECT pg_advisory_xact_lock(substring(prosrc FROM 'lock_shared[(]([0-9]+)')::bigint) "
+    "FROM pg_proc WHERE oid = 'tag_path_numbers(text[])'::regprocedure"
+)
+"""Waits for transactions that have compared new tag paths with the linear paths, and keeps others from doing so.
+
+The key is the one that the installed function takes, whichever version of Sardonyx installed it.
+"""
+_ATTEMPT = "50ms"
+_PAUSE_SECONDS = 0.2
 
 
 def is_installed(connection: Connection) -> bool:
-    """Whether `sardonyx relational install` was run in a database."""
-    return connection.dialect == "postgres" and connection.execute("SELECT to_regclass('verification')") != [(None,)]
+    """Whether `sardonyx relational install` was run. Raises `SettingsError` if one of its tables is the user's."""
+    if connection.dialect != "postgres" or not connection.catalog.has(INSTALLATION):
+        return False
+    connection.catalog.check(INSTALLATION)
+    return True
 
 
-def _lock_paths(connection: Connection) -> None:
-    """Wait for transactions that have compared new tag paths with the linear paths, and keep others from it."""
-    try:
-        connection.execute(f"SELECT pg_advisory_xact_lock({_LOCK})")
-    except psycopg.errors.LockNotAvailable as error:
-        raise Busy(str(error)) from error
+def _lock_paths(connection: Connection, patience: float) -> None:
+    """Take the lock in short attempts: while a request for it waits, inserts of new tag paths queue behind that."""
+    deadline = time.monotonic() + patience
+    connection.execute("SAVEPOINT lock_paths")
+    while True:
+        try:
+            connection.execute(f"SET LOCAL lock_timeout = '{_ATTEMPT}'; {_LOCK_PATHS}")
+            break
+        except (psycopg.errors.LockNotAvailable, psycopg.errors.DeadlockDetected) as error:
+            connection.execute("ROLLBACK TO lock_paths")
+            if time.monotonic() >= deadline:
+                raise Busy(str(error)) from error
+            time.sleep(_PAUSE_SECONDS)
+    connection.execute(f"RELEASE lock_paths; SET LOCAL lock_timeout = {int(patience * 1000)}")
 
 
 def forget_all(connection: Connection) -> None:
     """Empty the tables that follow those of matching, whose numbers are about to be given anew."""
-    _lock_paths(connection)
+    connection.execute(_LOCK_PATHS)
     for name in ("path_pattern", "path_match", "verification"):
         connection.execute(f"DELETE FROM {name}")
 
 
-def follow_paths(connection: Connection) -> None:
+def follow_paths(connection: Connection, patience: float = 3600) -> None:
     """Bring the regular expressions up to date with `linear_path`, and compare new ones with the known tag paths."""
-    _lock_paths(connection)
-    for name in ("path_pattern", "path_match"):
-        connection.execute(
-            f"DELETE FROM {name} AS p WHERE NOT EXISTS (SELECT 1 FROM linear_path AS l WHERE l.path = p.path)"
-        )
+    unused = "NOT EXISTS (SELECT 1 FROM linear_path AS l WHERE l.path = p.path)"
+    if connection.execute(f"SELECT 1 FROM path_pattern AS p WHERE {unused} LIMIT 1"):
+        _lock_paths(connection, patience)
+        for name in ("path_pattern", "path_match"):
+            connection.execute(f"DELETE FROM {name} AS p WHERE {unused}")
     new = connection.execute(
         "SELECT l.path, l.text FROM linear_path AS l "
         "WHERE NOT EXISTS (SELECT 1 FROM path_pattern AS p WHERE p.path = l.path)"
     )
     if not new:
         return
+    _lock_paths(connection, patience)
     paths, texts = zip(*new, strict=True)
     names = [_names(text) for text in texts]
     rows = {
@@ -63,7 +85,8 @@ def follow_paths(connection: Connection) -> None:
     connection.append("path_pattern", pa.table(rows))
     connection.execute(
         "INSERT INTO path_match (tag_path, path, use) SELECT t.tag_path, l.path, l.use FROM linear_path AS l "
-        "JOIN path_pattern AS p ON p.path = l.path "
+        # New paths have the greatest numbers.
+        f"JOIN path_pattern AS p ON p.path = l.path AND p.path >= {min(paths)} "
         # Pattern by pattern, so that each is compiled once and not for every tag path.
         "CROSS JOIN LATERAL ("
         "SELECT * FROM tag_path AS k WHERE k.last_name = p.last_name AND k.text LIKE p.names AND k.text ~ p.pattern "

@@ -39,6 +39,8 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
     if any('"' in uri for several in uris.values() for uri in several):
         return None
     tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "space"]
+    # libxml2 rounds after each digit, so a long number equals that of a document only if both are spelt alike.
+    spellings = {float(number): number for match in _TOKEN.finditer(query) if (number := match["number"])}
     parts, end, before, axis = [], 0, "", ""
     for place, match in enumerate(tokens):
         token = match.group()
@@ -49,6 +51,8 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
         if match.lastgroup == "name" and not is_operator and after not in ("(", "::"):
             is_attribute = before == "@" or (before == "::" and axis == "attribute")
             token = _tested(token, uris, is_attribute, ignore_namespaces)
+        elif match.lastgroup == "number":
+            token = spellings.get(float(token), token)
         parts.append(token)
         # Behind an operator that could also be a name a step may follow, as behind a sign.
         before, axis = ("=" if is_operator else match.group()), (match.group() if after == "::" else axis)

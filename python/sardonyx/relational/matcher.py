@@ -24,6 +24,7 @@ from sardonyx.relational.verifier import Verifier
 from sardonyx.reports import MatchReport, PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store
+from sardonyx.store.namespace import check_schema_name
 
 __all__ = ["Matcher", "StepReport"]
 
@@ -57,6 +58,9 @@ class Matcher:
     time; `publish_many` waits. Remove the DuckDB file when you restore the store from a backup.
     All methods may be called from several threads; one batch is matched at a time.
 
+    `schema` is where the tables go in a DuckDB file (by default `main`); in the store's own database they are in the
+    store's schema. Raises `SettingsError`, and writes nothing, if an object of the user's has a name that they need.
+
     >>> with Store() as store:
     ...     _ = store.register_many([("big", "/order[@total > 100]"), ("books", "//book[@lang = 'en']/title")])
     ...     matcher = Matcher(store)
@@ -67,13 +71,19 @@ class Matcher:
     [['big', 'books'], []]
     """
 
-    def __init__(self, store: Store, database: Any = None, settings: BrokerSettings | None = None) -> None:
+    def __init__(
+        self, store: Store, database: Any = None, settings: BrokerSettings | None = None, *, schema: str | None = None
+    ) -> None:
         settings = BrokerSettings() if settings is None else settings
         self._store = store
         self._threads = settings.threads or os.cpu_count() or 1
-        writer, self._reader = _connect(store, database)
+        writer, self._reader = _connect(store, database, schema)
         self._writer = writer
-        self.population = Population(store, writer)
+        try:
+            self.population = Population(store, writer)
+        except BaseException:
+            self.close()
+            raise
         self._matching = threading.Lock()
         self._seen: tuple[int, ...] = (0, 0)
         self._shredder = Shredder(self._reader, settings.limits)
@@ -176,12 +186,20 @@ class Matcher:
             # After an error nobody knows what changed since the last documents.
             self._verifier.forget_all()
         elif self._seen[0] != version:
-            with self._store.changes(self._seen[0]) as changes:
-                changed = [number for number, _ in changes.unregistered]
-                for table in changes.registered:
-                    changed += table["number"].to_pylist()
-            self._verifier.forget(changed)
+            self._verifier.forget(self._changed(self._seen[0]))
         self._seen = (version, paths)
+
+    def _changed(self, since: int) -> list[int]:
+        """The numbers of the subscriptions that were removed or registered after a version."""
+        select = (
+            f"SELECT subscription FROM unregistered WHERE version > {since} "
+            f"UNION ALL SELECT number FROM subscription WHERE version > {since}"
+        )
+        if self._reader.has_store:
+            # A second connection could wait for a writer that waits for this one.
+            return [number for (number,) in self._reader.execute(select)]
+        with self._store.reading() as connection:
+            return list(connection.exec_driver_sql(select).scalars())
 
     def _match_part(
         self, given: pa.Array, streams: pa.Array | None, threads: int, steps: list[StepReport] | None
@@ -230,15 +248,22 @@ class Matcher:
         return pa.record_batch([document, ids], names=["document", "subscription_id"])
 
 
-def _connect(store: Store, database: Any) -> tuple[Connection, Reader]:
+def _connect(store: Store, database: Any, schema: str | None) -> tuple[Connection, Reader]:
     """Two connections: one that changes the tables, and one that matches."""
+    if schema is not None:
+        check_schema_name(schema)
     if database is None:
+        if schema not in (None, store.namespace.schema):
+            raise SettingsError(
+                f"schema is {schema!r}, but the store is in {store.namespace.schema!r}, and the matching tables are "
+                "beside its own; pass `schema` to `Store`"
+            )
         return connected(store), connected(store)
     from sardonyx.relational.analytics import DuckdbConnection, SparkConnection, open_duckdb
 
     if isinstance(database, str | os.PathLike):
         opened = open_duckdb(":memory:" if database == "duckdb" else os.fspath(database))
-        return DuckdbConnection(opened), DuckdbConnection(opened)
+        return DuckdbConnection(opened, schema), DuckdbConnection(opened, schema)
     if hasattr(database, "newSession"):
         opened = open_duckdb()
         return DuckdbConnection(opened), SparkConnection(database, opened)

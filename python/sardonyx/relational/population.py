@@ -38,12 +38,23 @@ class Population:
         self._updating = threading.Lock()
         self._is_embedded = False
         self._identity = store.identity
+        # Tables that are in order need neither a lock nor any privilege but SELECT.
+        with connection.transaction():
+            if self._is_usable():
+                return
         with connection.transaction(writes=True):
-            connection.make_tables()
-            is_other = connection.execute("SELECT store FROM matching_state") != [(self._identity,)]
-            # A copy that is newer than its store: that was restored from a backup.
-            if is_other or connection.state()[0] > store.version:
+            if not self._is_usable():
+                connection.make_tables()
                 self.rebuild()
+
+    def _is_usable(self) -> bool:
+        connection = self._connection
+        return (
+            not connection.missing_tables()
+            and connection.execute("SELECT store FROM matching_state") == [(self._identity,)]
+            # A copy that is newer than its store: that was restored from a backup.
+            and connection.state()[0] <= connection.stored_version(self._store)
+        )
 
     def update(self, on_progress: Callable[[int], None] | None = None, patience: float = 3600) -> int:
         """Apply what changed; returns the version of the store that the tables then have.
@@ -55,7 +66,7 @@ class Population:
             if before[0] == self._store.version:
                 return before[0]
             with self._connection.transaction(writes=True, patience=patience):
-                version, done = self.apply(on_progress)
+                version, done = self.apply(on_progress, patience)
             if done >= _MANY:
                 self._connection.tidy()
             return version
@@ -95,7 +106,7 @@ class Population:
             embedded.forget_all(self._connection)
         self._write_state(0, paths + 1, 0)
 
-    def apply(self, on_progress: Callable[[int], None] | None = None) -> tuple[int, int]:
+    def apply(self, on_progress: Callable[[int], None] | None = None, patience: float = 3600) -> tuple[int, int]:
         """What `update` does in its transaction; returns the version, and how many subscriptions are new."""
         run = self._connection.run
         self._is_embedded = embedded.is_installed(self._connection)
@@ -123,7 +134,7 @@ class Population:
             if removed > max(_UNUSED, conditions // 2) and removed > len(self._store) // 4:
                 self._remove_unused()
             if self._is_embedded:
-                embedded.follow_paths(self._connection)
+                embedded.follow_paths(self._connection, patience)
             return changes.version, done
 
     def _write_state(self, version: int, paths: int, removed: int) -> None:

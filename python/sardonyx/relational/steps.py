@@ -8,7 +8,7 @@ from typing import NamedTuple
 import sqlglot
 from sqlglot import exp
 
-from sardonyx.relational.tables import CONDITIONS, RANGES
+from sardonyx.relational.tables import CONDITIONS, RANGES, TEMPORARY_TABLES
 
 __all__ = ["DECIDED", "STEPS", "UNDECIDED", "Step", "translated"]
 
@@ -124,6 +124,9 @@ def translated(select: str, dialect: str) -> str:
         for join in tree.find_all(exp.Join):
             join.set("kind", "CROSS")
     if dialect == "postgres":
+        for source in tree.find_all(exp.Table):
+            if source.name in TEMPORARY_TABLES:
+                source.set("db", exp.to_identifier("pg_temp"))
         for exists in tree.find_all(exp.Exists):
             exists.set("this", exists.this.offset(0))
         for join in list(tree.find_all(exp.Join)):

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-__all__ = ["CONDITIONS", "DELAYED", "RANGES", "TABLES", "TEMPORARY_TABLES", "Table"]
+from sardonyx.store.catalog import Component
+
+__all__ = ["CONDITIONS", "DELAYED", "MATCHING", "RANGES", "TABLES", "TEMPORARY_TABLES", "Table"]
 
 RANGES = 4
 """Paths whose numbers a row of `range_filter` can bound."""
@@ -28,6 +30,10 @@ class Table:
     """The primary key; rows are stored in its order where a database can do that."""
     indexes: tuple[tuple[str, ...], ...] = field(default=())
     """Further indexes."""
+
+    def named_indexes(self, table: str) -> dict[str, tuple[str, ...]]:
+        """The further indexes by name, given that of the table."""
+        return {f"{table}_{'_'.join(columns)}": columns for columns in self.indexes}
 
 
 _bounds = [f"{side}_{place}" for place in range(1, RANGES + 1) for side in ("least", "most")]
@@ -70,6 +76,13 @@ TABLES = {
     ),
 }
 """The tables that last."""
+
+MATCHING = Component(
+    tables={name: table.columns for name, table in TABLES.items()},
+    relations=[index for name, table in TABLES.items() for index in table.named_indexes(name)],
+    implicit=[f"{name}_pkey" for name in TABLES],
+)
+"""The names that they take in the database of a store."""
 
 _ranges = {f"{side}_{place}": "DOUBLE PRECISION" for place in range(1, RANGES + 1) for side in ("least", "greatest")}
 

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.store import Store
+from sardonyx.store import Store, engines
+from sardonyx.store.namespace import Lock
 
 __all__ = ["Claim", "alone"]
 
-_LOCK = 7305806226
 _PATIENCE_SECONDS = 10.0
 """A process that was just killed may still hold it."""
 
@@ -42,6 +42,8 @@ class Claim:
         self._connection: Any = None
         self._file = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
         self._engine = store.engine
+        self._key = store.namespace.lock(Lock.DELIVERY)
+        self._is_pooled = False
         if self._engine.dialect.name == "postgresql":
             self._connection = self._connect()
         if not self._wait():
@@ -64,10 +66,13 @@ class Claim:
         return True
 
     def _connect(self) -> Any:
-        # None of the pool, which may be as old as one that was lost.
-        arguments, options = self._engine.dialect.create_connect_args(self._engine.url)
-        connection: Any = self._engine.dialect.connect(*arguments, **options)
-        connection.autocommit = True
+        connection = engines.private_connection(self._engine)
+        self._is_pooled = engines.is_pooled(connection)
+        if self._is_pooled:
+            # A pooler lends a session for one transaction only, so one stays open. It has neither a transaction id nor
+            # a snapshot, and does not hold back VACUUM.
+            connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
+            connection.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
         return connection
 
     def _wait(self) -> bool:
@@ -87,7 +92,8 @@ class Claim:
             return False
         if self._connection is None:
             return True
-        asked = self._connection.execute(f"SELECT pg_try_advisory_lock({_LOCK})")
+        function = "pg_try_advisory_xact_lock" if self._is_pooled else "pg_try_advisory_lock"
+        asked = self._connection.execute(f"SELECT {function}({self._key})")
         return bool(asked.fetchone()[0])
 
     def release(self) -> None:

@@ -18,6 +18,8 @@ from pydantic_core import to_json
 from sardonyx.service.queries import as_notification
 from sardonyx.service.records import StoredNotification
 from sardonyx.store import Store, tables
+from sardonyx.store.catalog import executor
+from sardonyx.store.horizon import Horizon
 
 __all__ = ["Entry", "Follower", "Log", "as_fields"]
 
@@ -154,7 +156,7 @@ class Log:
         self._store = store
         self._followers: dict[tuple[str, str] | None, set[Follower]] = {}
         self._written = asyncio.Event()
-        self._awaited: tuple[int, int] | None = None
+        self._horizon = Horizon(store.namespace)
         self._reading = asyncio.Lock()
 
     def follow(
@@ -197,7 +199,7 @@ class Log:
         """Find the end of the log as it is."""
         for _ in range(_LOOKS):
             self.end = await asyncio.to_thread(self._safe_end)
-            if self._awaited is None:
+            if not self._horizon.is_waiting:
                 return
             # Others are writing. If that takes long, the log is read from its start.
             await asyncio.sleep(0.02)
@@ -281,24 +283,10 @@ class Log:
     def _safe_end(self) -> int:
         """The greatest number behind which no smaller one can appear any more.
 
-        SQLite has one writer at a time. In PostgreSQL a transaction may commit after others that took greater numbers:
-        once all are done that ran when the last number was read, nothing is missing up to it.
+        SQLite has one writer at a time. In PostgreSQL a transaction may commit after others that took greater numbers.
         """
         if self._store.engine.dialect.name == "sqlite":
             with self._store.reading() as connection:
                 return int(connection.scalar(sa.select(sa.func.max(_told.number))) or 0)
         with self._store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            if self._awaited is None:
-                taken = "SELECT CASE WHEN is_called THEN last_value ELSE 0 END FROM notification_number_seq"
-                last = int(connection.exec_driver_sql(taken).scalar_one())
-                if last <= self.end:
-                    return self.end
-                # A transaction of its own: whoever took a number before has a smaller one. A snapshot does not tell.
-                following = "SELECT pg_current_xact_id()::text::bigint"
-                self._awaited = last, int(connection.exec_driver_sql(following).scalar_one())
-            last, transaction = self._awaited
-            oldest = "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint"
-            if int(connection.exec_driver_sql(oldest).scalar_one()) < transaction:
-                return self.end
-            self._awaited = None
-            return max(last, self.end)
+            return self._horizon.advance(executor(connection))

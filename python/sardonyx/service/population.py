@@ -18,6 +18,8 @@ from sardonyx.profiles import Profile
 from sardonyx.service.areas import Areas, select
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store, tables
+from sardonyx.store.catalog import Catalog
+from sardonyx.store.components import INSTALLATION
 from sardonyx.store.store import version_of
 
 __all__ = ["Population"]
@@ -104,7 +106,7 @@ class Population:
     def _update_database(self) -> None:
         """If the database matches what others insert, let it do so with the subscriptions as they are now."""
         with self._store.reading() as connection:
-            matches = connection.exec_driver_sql("SELECT to_regproc('publish_document') IS NOT NULL").scalar()
+            matches = Catalog.of(connection, self._store.namespace).has(INSTALLATION)
             if not matches or connection.exec_driver_sql(_IS_CURRENT).scalar():
                 return
         try:

@@ -117,7 +117,8 @@ class Queries:
             _document.stream == (stream or ""), _document.document_id == document_id
         )
         with self.store.reading() as connection:
-            return connection.scalar(asked)
+            number: int | None = connection.scalar(asked)
+        return number
 
     def story(self, number: int) -> Story | None:
         """What happened to a document, from its arrival to its delivery."""

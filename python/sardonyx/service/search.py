@@ -7,8 +7,9 @@ import logging
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
+from sardonyx.store.catalog import Catalog, Component
 
-__all__ = ["find", "prepare"]
+__all__ = ["find", "has_index", "prepare"]
 
 _log = logging.getLogger("sardonyx")
 _known = tables.subscription.c
@@ -16,7 +17,7 @@ _SHORTEST = 3
 """Characters of a text that the index finds; shorter ones are in most queries anyway."""
 
 _SQLITE = """
-CREATE VIEW IF NOT EXISTS subscription_text AS
+CREATE VIEW subscription_text AS
     SELECT number, subscription_id || ' ' || query AS text FROM subscription;
 CREATE VIRTUAL TABLE subscription_search USING
     fts5(text, content = 'subscription_text', content_rowid = 'number', tokenize = 'trigram');
@@ -35,33 +36,58 @@ END;
 INSERT INTO subscription_search (subscription_search) VALUES ('rebuild')
 """
 
+_SQLITE_NAMES = Component(
+    tables={
+        "subscription_search": ["text"],
+        # FTS5 adds these.
+        **{f"subscription_search_{part}": [] for part in ("config", "data", "docsize", "idx")},
+    },
+    relations=["subscription_text"],
+    triggers=[f"subscription_search_{event}" for event in ("insert", "delete", "update")],
+)
+
 _POSTGRESQL = """
-CREATE EXTENSION IF NOT EXISTS pg_trgm;
-CREATE INDEX IF NOT EXISTS subscription_search ON subscription
-    USING gin ((subscription_id || ' ' || query) gin_trgm_ops)
+CREATE INDEX subscription_search ON subscription USING gin ((subscription_id || ' ' || query) {schema}.gin_trgm_ops)
 """
+_MANY = 100_000
+"""With more subscriptions than this, a missing index is worth a warning."""
+
+
+def has_index(catalog: Catalog) -> bool:
+    """Whether the search index exists. Raises `SettingsError` if an object of the user's has one of its names."""
+    if catalog.dialect == "sqlite":
+        names, attached = _SQLITE_NAMES, "subscription_search_insert"
+    else:
+        names, attached = Component({}, ["subscription_search"]), "subscription_search"
+    is_attached = any(found.parent == "subscription" for found in catalog.find([attached]))
+    if is_attached and (not names.tables or catalog.has(names)):
+        return True
+    catalog.require_unused(names)
+    return False
 
 
 def prepare(store: Store) -> None:
     """Make the search index of a store, if there is none.
 
-    A PostgreSQL without `pg_trgm`, or whose user may not add it, searches without one.
+    PostgreSQL searches without one unless it has `pg_trgm`. An extension is database-wide, so the user has to add it.
     """
     with store.writing() as connection:
+        catalog = Catalog.of(connection, store.namespace)
+        if has_index(catalog):
+            return
         if connection.dialect.name == "sqlite":
-            if connection.exec_driver_sql("SELECT 1 FROM sqlite_master WHERE name = 'subscription_search'").first():
-                return
             for statement in _statements(_SQLITE):
                 connection.exec_driver_sql(statement)
             return
-        available = "SELECT 1 FROM pg_available_extensions WHERE name = 'pg_trgm'"
-        if connection.exec_driver_sql(available).first():
+        found = catalog.execute("SELECT extnamespace::regnamespace::text FROM pg_extension WHERE extname = 'pg_trgm'")
+        if found:
             try:
                 with connection.begin_nested():
-                    for statement in _statements(_POSTGRESQL):
-                        connection.exec_driver_sql(statement)
+                    catalog.execute(_POSTGRESQL.format(schema=found[0][0]))
             except sa.exc.ProgrammingError as error:
                 _log.warning("searching among very many subscriptions will be slow: %s", error.orig)
+        elif connection.scalar(sa.select(_known.number).offset(_MANY).limit(1)):
+            _log.warning("searching subscriptions will be slow: run CREATE EXTENSION pg_trgm, and restart the service")
 
 
 def _statements(script: str) -> list[str]:

@@ -44,7 +44,8 @@ from sardonyx.service.queries import Queries
 from sardonyx.service.records import Backtest, Published, Registered
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import Store, batches, match_waiting
+from sardonyx.store import Store, batches, engines, match_waiting
+from sardonyx.store.catalog import Catalog
 from sardonyx.tabular import Defaults
 
 __all__ = ["Service"]
@@ -78,10 +79,7 @@ class Service(Queries):
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        if self.settings.store is None:
-            # It holds the secrets of endpoints.
-            Path(self.settings.store_url).touch(mode=0o600)
-        super().__init__(Store(self.settings.store_url), self.settings.broker)
+        super().__init__(_open_store(self.settings), self.settings.broker)
         search.prepare(self.store)
         self.population = Population(self.store, self.settings)
         self.keys = Keys(self.store, self.settings, self.clock)
@@ -405,6 +403,26 @@ class Service(Queries):
         if known is None:
             notice = Document(name, payload, NOTICES)
             self.metrics.published(await self._publisher.publish([notice], {name: subscription_ids}))
+
+
+def _open_store(settings: ServiceSettings) -> Store:
+    is_own_file = settings.store is None
+
+    def precheck(catalog: Catalog) -> None:
+        search.has_index(catalog)
+        if catalog.dialect == "sqlite" and not is_own_file and catalog.execute("PRAGMA journal_mode")[0][0] != "wal":
+            raise SettingsError(
+                f"{settings.store} is not in WAL mode, which the service needs to read while it writes; "
+                "run PRAGMA journal_mode = WAL on it, or leave out the setting `store`"
+            )
+
+    if is_own_file:
+        # It holds the secrets of endpoints.
+        Path(settings.store_url).touch(mode=0o600)
+    store = Store(settings.store_url, schema=settings.schema_name, precheck=precheck)
+    if is_own_file:
+        engines.enable_wal(store.engine)
+    return store
 
 
 def _error(letter: DeadLetter) -> SardonyxError:

@@ -59,7 +59,7 @@ class StreamSettings(Settings, frozen=True):
     keep_days: float | None = Field(default=30, gt=0, description="Days that documents are kept. `null`: for ever.")
 
 
-class ServiceSettings(Settings, frozen=True):
+class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_by_name=True):
     """How `sardonyx serve` works.
 
     >>> settings = ServiceSettings(streams={"alerts": {"profile": "cap"}})
@@ -70,6 +70,12 @@ class ServiceSettings(Settings, frozen=True):
     data: _Folder = Field(default=Path("sardonyx-data"), description="The folder that holds everything; it is made.")
     store: str | None = Field(
         default=None, description="The URL of a PostgreSQL database. Without it a file of SQLite in the data folder."
+    )
+    # Pydantic's models have a method `schema`.
+    schema_name: str | None = Field(
+        default=None,
+        alias="schema",
+        description="The PostgreSQL schema for all tables; it is created. Without it the search path decides.",
     )
     host: str = Field(
         default="127.0.0.1", description="The address to listen on. By default only this machine can connect."

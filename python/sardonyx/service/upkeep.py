@@ -95,7 +95,7 @@ def delete_old(store: Store, settings: ServiceSettings, now: datetime, gaps: dic
         while days is not None and (numbers := _old_documents(store, stream, now, days, size)):
             gaps.update(_delete_documents(store, numbers))
             if store.engine.dialect.name != "sqlite":
-                # Nobody takes turns, and notifications are delivered after the transactions that began before them.
+                # Nobody takes turns.
                 continue
             # Publishers take turns with this. It deletes more than they write, or the store would grow for ever.
             before, last = last, _last_document(store)

@@ -10,6 +10,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.csv
 
+from sardonyx.store.namespace import identifier
+
 __all__ = ["append", "as_table"]
 
 _ROWS = (512, 64, 8, 1)
@@ -29,19 +31,20 @@ def as_table(rows: Sequence[Sequence[Any]], schema: pa.Schema) -> pa.Table:
     return pa.table([array.cast(item.type) for array, item in zip(arrays, schema, strict=True)], schema=schema)
 
 
-def append(connection: Any, name: str, table: pa.Table) -> None:
+def append(connection: Any, name: str, table: pa.Table, schema: str | None = None) -> None:
     """Add rows to a table of SQLite or PostgreSQL, over a connection of `sqlite3` or `psycopg`.
 
     Columns are found by name. On PostgreSQL it is a `COPY`, in which strings are always quoted: so the empty string and
     null stay apart.
     """
     columns = ", ".join(f'"{column}"' for column in table.column_names)
+    target = ".".join(identifier(part) for part in (schema, name) if part is not None)
     if hasattr(connection, "executemany"):
         # Many rows a statement: between statements other threads may take the interpreter for some milliseconds.
         row = f"({', '.join('?' * table.num_columns)})"
         start = 0
         for size in _ROWS:
-            statement = f'INSERT INTO "{name}" ({columns}) VALUES {", ".join([row] * size)}'
+            statement = f"INSERT INTO {target} ({columns}) VALUES {', '.join([row] * size)}"
             while start + size <= table.num_rows:
                 values = (column.to_pylist() for column in table.slice(start, size).columns)
                 connection.execute(statement, list(chain.from_iterable(zip(*values, strict=True))))
@@ -51,5 +54,5 @@ def append(connection: Any, name: str, table: pa.Table) -> None:
     options = pyarrow.csv.WriteOptions(include_header=False, quoting_style="needed")
     # With an empty chunk among others the writer would write zeros.
     pyarrow.csv.write_csv(table.combine_chunks(), text, options)
-    with connection.cursor() as cursor, cursor.copy(f'COPY "{name}" ({columns}) FROM STDIN (FORMAT csv)') as copy:
+    with connection.cursor() as cursor, cursor.copy(f"COPY {target} ({columns}) FROM STDIN (FORMAT csv)") as copy:
         copy.write(text.getbuffer())

@@ -150,7 +150,10 @@ def match_here(connection: sa.Connection) -> None:
     Otherwise a PostgreSQL that matches by itself would do it again.
     """
     if connection.dialect.name == "postgresql":
-        connection.execute(sa.text("SELECT set_config('sardonyx.is_publishing', 'yes', true)"))
+        connection.exec_driver_sql(
+            "SELECT set_config('sardonyx.is_publishing', 'yes', true), "
+            "set_config('sardonyx.publishing_schema', current_schema(), true)"
+        )
 
 
 def write_documents(

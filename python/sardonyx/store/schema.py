@@ -1,50 +1,165 @@
-"""The tables of a store, brought up to date when it is opened."""
+"""The tables of a store: found, created or brought up to date when it is opened."""
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
-from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.store import tables
+from sardonyx.store.catalog import Catalog, Component, executor
+from sardonyx.store.components import STORE, VERSION_TABLE
+from sardonyx.store.namespace import Lock, Namespace, check_schema_name, identifier, literal
 
-__all__ = ["migrate"]
+__all__ = ["has_store", "locate", "migrate", "schemas_with_stores"]
 
 _MIGRATIONS = Path(__file__).parent / "migrations"
+_SIGNATURE = {
+    "store": ("identity", "version"),
+    "subscription": ("number", "subscription_id", "query", "version"),
+    "unregistered": ("version", "subscription", "subscription_id"),
+}
+"""Tables and columns that a store of any version has."""
+_SHARED_TABLE = "alembic_version"
+_LAST_SHARED_REVISION = "0005"
+"""Up to this revision a store may have its version in Alembic's default table."""
+_POSTPONED = ("42501", "25006", "55P03")
+"""SQLSTATEs: insufficient privilege, read-only transaction, lock not available."""
+
+_alembic = threading.Lock()
+"""`alembic.op` is global."""
 
 
-def migrate(connection: sa.Connection) -> None:
-    """Make the tables, or change those of an earlier release."""
-    if _is_current(connection):
-        return
-    # Loading it takes longer than opening a store that is current.
+def has_store(catalog: Catalog) -> bool:
+    """Whether a schema holds a store."""
+    return catalog.matching_tables(_SIGNATURE) == _SIGNATURE.keys()
+
+
+def schemas_with_stores(catalog: Catalog) -> list[str]:
+    """All schemas of a PostgreSQL database that hold a store."""
+    candidates = catalog.execute(
+        "SELECT n.nspname FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace "
+        "WHERE c.relname = 'unregistered' ORDER BY 1"
+    )
+    return [name for (name,) in candidates if has_store(Catalog(catalog.dialect, catalog.execute, Namespace(name)))]
+
+
+def locate(engine: sa.Engine, schema: str | None) -> Namespace:
+    """Where the store is, or will be: in `schema`, else where the search path finds one, else in the default schema."""
+    if engine.dialect.name == "sqlite":
+        if schema is not None:
+            raise SettingsError(f"schema is {schema!r}, but SQLite has no schemas; give the store a file of its own")
+        return Namespace()
+    with engine.connect() as connection:
+        ((path, role),) = executor(connection)("SELECT current_schemas(false)::text[], current_user")
+        if schema is not None:
+            check_schema_name(schema)
+            if schema == role:
+                # "$user" puts it first as soon as it exists. No application relies on the path of a role of ours.
+                path = [] if role == "sardonyx" else dict.fromkeys([schema, *path])
+            return Namespace(schema, is_explicit=True, user_path=tuple(path))
+        if not path:
+            raise SettingsError("no schema of the search path exists; name one with the `schema` option")
+        candidates = [Namespace(name, user_path=tuple(path)) for name in path]
+        return next((each for each in candidates if has_store(Catalog.of(connection, each))), candidates[0])
+
+
+def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> None:
+    """Create the tables, or upgrade those of an earlier release; a current store is only read.
+
+    Raises `SettingsError`, before writing, if one of their names is in use or the store is of a later release.
+    """
+    namespace = namespace or locate(connection.engine, None)
+    catalog = Catalog.of(connection, namespace)
+    is_postgresql = catalog.dialect == "postgresql"
+    if is_postgresql:
+        # Two processes that open a new store at once: one creates the tables, the other waits.
+        catalog.execute(f"SELECT pg_advisory_xact_lock({namespace.lock(Lock.MIGRATION)})")
+    if not has_store(catalog):
+        catalog.require_unused(STORE)
+        # IF NOT EXISTS would need the privilege to create schemas even if it exists.
+        exists = f"SELECT 1 FROM pg_namespace WHERE nspname = {literal(namespace.schema)}"
+        if is_postgresql and not catalog.execute(exists):
+            catalog.execute(f"CREATE SCHEMA {identifier(namespace.schema)}")
+        revision = None
+    elif revisions := _revisions(catalog, VERSION_TABLE):
+        revision = revisions[0]
+    else:
+        revision = _take_over_version(connection, catalog)
+    known = _known_revisions()
+    if revision is not None and revision not in known:
+        newer = f"the store has the version {revision}, and this program knows those up to {known[-1]}"
+        raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
+    if revision != known[-1]:
+        _upgrade(connection, namespace.schema if is_postgresql else None, revision)
+
+
+def _known_revisions() -> list[str]:
+    """From the files' names: importing Alembic takes longer than opening a store that is current."""
+    return sorted(path.name[1:5] for path in (_MIGRATIONS / "versions").glob("v*.py"))
+
+
+def _revisions(catalog: Catalog, table: str) -> list[str]:
+    if not catalog.matching_tables({table: ["version_num"]}):
+        return []
+    return [
+        revision for (revision,) in catalog.execute(f"SELECT version_num FROM {catalog.namespace.qualified(table)}")
+    ]
+
+
+def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
+    """Give a store that has none its own version table; returns its revision.
+
+    `alembic_version` is ours only if it holds exactly the revision of the store beside it. A role that may not move it
+    leaves that to the next one that may.
+    """
+    catalog.require_unused(Component({}, [VERSION_TABLE], implicit=[f"{VERSION_TABLE}_pkc"]))
+    recorded = _revisions(catalog, _SHARED_TABLE)
+    if catalog.matching_tables({"store": ["counted_subscription"]}):
+        revision = _LAST_SHARED_REVISION
+    elif len(recorded) == 1 and recorded[0] in _known_revisions():
+        revision = recorded[0]
+    else:
+        raise SettingsError(f"neither {VERSION_TABLE} nor {_SHARED_TABLE} has the store's version; restore a backup")
+    shared, own = map(catalog.namespace.qualified, (_SHARED_TABLE, VERSION_TABLE))
+    is_ours = recorded == [revision]
+    if is_ours and catalog.dialect == "postgresql":
+        # Renaming keeps the table's privileges.
+        statements = [
+            "SET LOCAL lock_timeout = '1s'",
+            f"ALTER TABLE {shared} RENAME TO {VERSION_TABLE}",
+            f"ALTER TABLE {own} RENAME CONSTRAINT {_SHARED_TABLE}_pkc TO {VERSION_TABLE}_pkc",
+            "SET LOCAL lock_timeout = DEFAULT",
+        ]
+    else:
+        statements = [
+            f"CREATE TABLE {own} (version_num VARCHAR(32) NOT NULL CONSTRAINT {VERSION_TABLE}_pkc PRIMARY KEY)",
+            f"INSERT INTO {own} VALUES ('{revision}')",
+            *([f"DROP TABLE {shared}"] if is_ours else []),
+        ]
     try:
-        from alembic.config import Config
-        from alembic.runtime.environment import EnvironmentContext
+        with connection.begin_nested():
+            for statement in statements:
+                catalog.execute(statement)
+    except sa.exc.DBAPIError as error:
+        if getattr(error.orig, "sqlstate", None) not in _POSTPONED or revision != _known_revisions()[-1]:
+            raise
+    return revision
+
+
+def _upgrade(connection: sa.Connection, schema: str | None, revision: str | None) -> None:
+    try:
+        from alembic.migration import MigrationContext
+        from alembic.operations import Operations
         from alembic.script import ScriptDirectory
-        from alembic.util.exc import CommandError
     except ImportError as error:
         raise MissingExtraError(f"the store needs more packages: pip install 'sardonyx[store]' ({error})") from error
     scripts = ScriptDirectory(str(_MIGRATIONS))
-
-    def steps(revision: Any, _context: object) -> Any:
-        try:
-            return scripts._upgrade_revs("head", revision)
-        except CommandError:
-            written, known = ", ".join(revision), scripts.get_current_head()
-            newer = f"the store has the version {written}, and this program knows those up to {known}"
-            raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one") from None
-
-    with EnvironmentContext(Config(), scripts, fn=steps) as environment:
-        environment.configure(connection=connection, target_metadata=tables.metadata)
-        environment.run_migrations()
-
-
-def _is_current(connection: sa.Connection) -> bool:
-    """Whether the newest migration was the last one; their files are called `v` and the number."""
-    newest = max(path.name[1:5] for path in (_MIGRATIONS / "versions").glob("v*.py"))
-    if not sa.inspect(connection).has_table("alembic_version"):
-        return False
-    return bool(connection.scalar(sa.text("SELECT version_num FROM alembic_version")) == newest)
+    options = {"version_table": VERSION_TABLE, "version_table_schema": schema, "target_metadata": tables.metadata}
+    context = MigrationContext.configure(connection, opts=options)
+    with _alembic, Operations.context(context):
+        for script in reversed(list(scripts.iterate_revisions("head", revision))):
+            script.module.upgrade()
+    context.stamp(scripts, "head")

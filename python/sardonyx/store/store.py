@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import errno
 import os
 import tempfile
 import time
@@ -31,7 +30,8 @@ try:
     import sqlalchemy as sa
     from sqlalchemy.dialects import postgresql, sqlite
 
-    from sardonyx.store import batches, tables
+    from sardonyx.store import batches, engines, tables
+    from sardonyx.store.catalog import Catalog
     from sardonyx.store.documents import (
         LONGEST_NAME,
         is_storable,
@@ -44,7 +44,7 @@ try:
         write_documents,
         write_news,
     )
-    from sardonyx.store.schema import migrate
+    from sardonyx.store.schema import locate, migrate
 except ImportError as error:
     raise MissingExtraError(f"the store needs more packages: pip install 'sardonyx[store]' ({error})") from error
 
@@ -55,14 +55,8 @@ _ROWS = 100_000
 """Subscriptions that are read or written at a time."""
 _LONGEST_DELAY = timedelta(days=36_500)
 """Dates end in the year 9999."""
-_CONNECTIONS = 50
-"""Nobody who writes should wait for a connection because others read for long."""
-_BUSY_SECONDS = 30
-"""How long a writer waits for others on SQLite."""
-_LOG_PAGES = 32_768
-"""When SQLite's log has so many pages of 4 KiB, the next writer moves them into the database, if nobody else does."""
 _FEW_PAGES = 500
-"""So many are moved while others wait."""
+"""So many pages of SQLite's log are moved while others wait."""
 _ROUNDS = 5
 
 CHANGED = pa.schema([("number", pa.int64()), *tabular.SCHEMA])
@@ -110,6 +104,10 @@ class Store:
     `close` removes. The tables are made, and brought up to date, when it is opened. Its methods may be called from
     several threads and processes.
 
+    `schema` is the PostgreSQL schema for everything that Sardonyx creates; it is created if need be. Without it the
+    search path decides. `precheck` is called with the database's catalog before anything is written, and may raise.
+    Raises `SettingsError`, and writes nothing, if an object of the user's has a name that the store needs.
+
     >>> from sardonyx import Broker, Document
     >>> with Store() as store:
     ...     _ = store.register_many([("big", "/order[@total > 100]"), ("books", "//book")])
@@ -119,19 +117,32 @@ class Store:
     [('m1', 'big')]
     """
 
-    def __init__(self, url: str | os.PathLike[str] | None = None) -> None:
+    def __init__(
+        self,
+        url: str | os.PathLike[str] | None = None,
+        *,
+        schema: str | None = None,
+        precheck: Callable[[Catalog], object] | None = None,
+    ) -> None:
         self._folder = None
         if url is None:
             self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")
             url = Path(self._folder.name, "store.db")
-        self.engine = _engine(os.fspath(url))
+        self.engine = engines.create(os.fspath(url))
         self._turns = Turns() if self.engine.dialect.name == "sqlite" else nullcontext()
         try:
+            self.namespace = locate(self.engine, schema)
+            engines.confine(self.engine, self.namespace)
+            if precheck is not None:
+                with self.reading() as connection:
+                    precheck(Catalog.of(connection, self.namespace))
             with self.writing() as connection:
                 if connection.dialect.name == "postgresql":
-                    # Two processes that open a new store at once: one makes the tables, the other waits.
-                    connection.execute(sa.text("SELECT pg_advisory_xact_lock(7305806223)"))
-                migrate(connection)
+                    # Whatever the default is: after waiting for another process, its tables must be visible.
+                    connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                migrate(connection, self.namespace)
+            if engines.is_own_file(self.engine):
+                engines.enable_wal(self.engine)
         except BaseException:
             self.close()
             raise
@@ -297,12 +308,11 @@ class Store:
 
     def _write_subscriptions(self, parts: Iterable[pa.RecordBatch], wishes: Mapping[str, Any]) -> int:
         """Write batches of `tabular.SCHEMA` in one transaction; returns the new version."""
-        with self.writing() as connection:
+        with self.writing() as connection, _incoming(connection) as incoming:
             version = _next_version(connection)
             batches.write_all(connection)
-            _make_incoming(connection)
             for rows in parts:
-                _register(connection, pa.Table.from_batches([rows]), version, wishes)
+                _register(connection, incoming, pa.Table.from_batches([rows]), version, wishes)
         return version
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
@@ -316,13 +326,11 @@ class Store:
         names = [subscription_ids] if isinstance(subscription_ids, str) else list(subscription_ids)
         storable = list(dict.fromkeys(filter(is_storable, names)))
         known, gone = tables.subscription.c, tables.unregistered
-        incoming = sa.table("incoming", sa.column("subscription_id"))
-        with self.writing() as connection:
+        with self.writing() as connection, _incoming(connection) as incoming:
             version = _next_version(connection)
             batches.write_all(connection)
-            _make_incoming(connection)
             given = pa.table({"subscription_id": pa.array(storable, pa.string())})
-            bulk.append(connection.connection.driver_connection, "incoming", given)
+            bulk.append(connection.connection.driver_connection, incoming.name, given, incoming.schema)
             found = sa.select(sa.literal(version, sa.BigInteger), known.number, known.subscription_id).where(
                 known.subscription_id.in_(sa.select(incoming.c.subscription_id))
             )
@@ -440,60 +448,6 @@ def as_notification(document_id: str, subscription_id: str, result: str | None, 
     return made if name is None else replace(made, notification_id=name)
 
 
-def _engine(url: str) -> sa.Engine:
-    if "://" not in url:
-        url = f"sqlite:///{url}"
-    try:
-        parsed = sa.make_url(url)
-    except sa.exc.ArgumentError:
-        raise SettingsError(f"{url!r} is neither a file nor the URL of a database") from None
-    if parsed.get_backend_name() == "postgresql":
-        return sa.create_engine(parsed.set(drivername="postgresql+psycopg"), max_overflow=_CONNECTIONS)
-    if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
-        raise SettingsError(f"{url!r} is no store; it is a file of SQLite or a PostgreSQL database")
-    engine = sa.create_engine(parsed, connect_args={"timeout": _BUSY_SECONDS}, max_overflow=_CONNECTIONS)
-    path, opened = str(parsed.database), list[tuple[int, int]]()
-
-    def check_file() -> None:
-        # SQLite would go on in a file that was moved away or deleted, and others would not find what it writes there.
-        if opened and _file_at(path) != opened[0]:
-            said = f"{path} was moved, deleted or replaced while it is in use; start this process again"
-            raise OSError(errno.ESTALE, said)
-
-    @sa.event.listens_for(engine, "do_connect")
-    def look(*_: object) -> None:
-        check_file()
-
-    @sa.event.listens_for(engine, "connect")
-    def prepare(connection: Any, _record: object) -> None:
-        # Transactions begin as `begin` says, and not where the driver thinks that they should.
-        connection.isolation_level = None
-        connection.execute("PRAGMA journal_mode = WAL")
-        connection.execute("PRAGMA synchronous = FULL")
-        connection.execute(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}")
-        connection.execute("PRAGMA foreign_keys = ON")
-        if not opened and (file := _file_at(path)) is not None:
-            opened.append(file)
-
-    @sa.event.listens_for(engine, "begin")
-    def begin(connection: sa.Connection) -> None:
-        check_file()
-        # A transaction that reads first and writes later would fail if another one wrote in between.
-        reads = connection.get_execution_options().get("reads", False)
-        connection.exec_driver_sql("BEGIN" if reads else "BEGIN IMMEDIATE")
-
-    return engine
-
-
-def _file_at(path: str) -> tuple[int, int] | None:
-    """What tells a file from others that had or will have its path."""
-    try:
-        found = os.stat(path)
-    except OSError:
-        return None
-    return found.st_dev, found.st_ino
-
-
 def _parts(connection: sa.Connection, asked: sa.Executable) -> Generator[pa.Table]:
     """Subscriptions with the columns of `CHANGED`, some at a time."""
     with connection.execute(asked) as rows:
@@ -541,23 +495,26 @@ def _refused(batch: SubscriptionBatch, has_delay: bool, index: _core.Index) -> t
     return letters, hopeless
 
 
-def _make_incoming(connection: sa.Connection) -> None:
-    """The temporary table through which subscriptions come."""
+@contextmanager
+def _incoming(connection: sa.Connection) -> Iterator[sa.TableClause]:
+    """The temporary table through which subscriptions come. It does not outlive the transaction."""
     flags = {"ignore_namespaces", "notify_empty"}
     columns = ", ".join(f"{name} {'BOOLEAN' if name in flags else 'TEXT'}" for name in _FIELDS)
     # The database may have a table of this name that is not ours.
     schema = "temp" if connection.dialect.name == "sqlite" else "pg_temp"
-    connection.execute(sa.text(f"DROP TABLE IF EXISTS {schema}.incoming"))
-    connection.execute(sa.text(f"CREATE TEMPORARY TABLE incoming ({columns})"))
+    connection.execute(sa.text(f"CREATE TEMPORARY TABLE sardonyx_incoming ({columns})"))
+    yield sa.table("sardonyx_incoming", *map(sa.column, _FIELDS), schema=schema)
+    connection.execute(sa.text(f"DROP TABLE {schema}.sardonyx_incoming"))
 
 
-def _register(connection: sa.Connection, table: pa.Table, version: int, wishes: Mapping[str, Any]) -> None:
+def _register(
+    connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, version: int, wishes: Mapping[str, Any]
+) -> None:
     """Write rows of `tabular.SCHEMA`, each id once, all with the same wishes."""
     language = pc.fill_null(table["language"], "xpath")
     table = table.set_column(table.column_names.index("language"), "language", language)
-    bulk.append(connection.connection.driver_connection, "incoming", table)
+    bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
-    incoming = sa.table("incoming", *(sa.column(name) for name in _FIELDS))
     _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
     # What was known of the former subscription of an id does not hold for the new one.
     known = tables.subscription.c
@@ -567,10 +524,10 @@ def _register(connection: sa.Connection, table: pa.Table, version: int, wishes: 
     rows = sa.select(*incoming.c, *values).where(sa.true())
     columns = (*_FIELDS, *given)
     statement = insert(tables.subscription).from_select(columns, rows)
-    replacing = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
+    replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
     replacing["changed_at"] = sa.func.current_timestamp()
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
-    connection.execute(sa.text("DELETE FROM incoming"))
+    connection.execute(sa.delete(incoming))
 
 
 def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:

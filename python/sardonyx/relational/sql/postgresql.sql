@@ -1,5 +1,6 @@
 -- Sardonyx inside PostgreSQL: a document that is inserted is matched, and its notifications are stored, in the same
--- transaction. `sardonyx relational install` runs this file, and may run it again.
+-- transaction. `sardonyx relational install` runs this file, and may run it again. It checks first that no name here
+-- belongs to an object of the user's; the file itself does not.
 --
 --   document -> matching_subscriptions() -> notification, pg_notify
 --
@@ -15,8 +16,20 @@ CREATE TABLE IF NOT EXISTS tag_path (
     text text COLLATE "C" NOT NULL,
     last_name text COLLATE "C" GENERATED ALWAYS AS (substring(text FROM '[^/@}]*$')) STORED
 );
-CREATE INDEX IF NOT EXISTS tag_path_text ON tag_path (text);
-CREATE INDEX IF NOT EXISTS tag_path_last_name ON tag_path (last_name);
+-- Hash indexes, since an entry of a B-tree has at most 2,704 bytes. They replace the B-trees of an older installation.
+DO $$ DECLARE
+    outdated regclass;
+BEGIN
+    FOR outdated IN
+        SELECT c.oid FROM pg_index AS i JOIN pg_class AS c ON c.oid = i.indexrelid JOIN pg_am AS a ON a.oid = c.relam
+        WHERE i.indrelid = 'tag_path'::regclass AND c.relname IN ('tag_path_text', 'tag_path_last_name')
+            AND a.amname = 'btree'
+    LOOP
+        EXECUTE format('DROP INDEX %s', outdated);
+    END LOOP;
+END $$;
+CREATE INDEX IF NOT EXISTS tag_path_text ON tag_path USING hash (text);
+CREATE INDEX IF NOT EXISTS tag_path_last_name ON tag_path USING hash (last_name);
 
 -- The linear paths of subscriptions as regular expressions over tag paths. These are slow, so only those tag paths are
 -- compared that have the same last name ('' is any) and are LIKE `names`, all names in their order.
@@ -44,7 +57,7 @@ CREATE TABLE IF NOT EXISTS verification (
     xpath text
 );
 
--- Notifications in the order in which transactions began, so that a reader who goes on behind the last one misses none.
+-- The transaction that made a notification is part of a listener's position.
 -- ALTER TABLE would wait for all readers even if the column is there.
 DO $$ BEGIN
     IF NOT EXISTS (
@@ -107,7 +120,7 @@ BEGIN
             PERFORM FROM matching_state FOR SHARE;
         END IF;
         -- Whoever registers subscriptions takes the same lock, and then sees these tag paths.
-        PERFORM pg_advisory_xact_lock_shared(7305806224);
+        PERFORM pg_advisory_xact_lock_shared(:paths_lock);
         WITH added AS (
             INSERT INTO tag_path (text) SELECT DISTINCT given.text FROM unnest(texts) AS given (text)
             WHERE NOT EXISTS (SELECT FROM tag_path AS k WHERE k.text = given.text COLLATE "C")
@@ -381,10 +394,13 @@ AS $$
 DECLARE
     part bigint[];
     told bigint;
+    -- A transaction that has sent a NOTIFY cannot be prepared.
+    notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
     earliest bigint;
 BEGIN
     -- A process of Sardonyx that publishes has matched its documents already.
-    IF current_setting('sardonyx.is_publishing', true) = 'yes' THEN
+    IF current_setting('sardonyx.is_publishing', true) = 'yes'
+        AND coalesce(current_setting('sardonyx.publishing_schema', true), '') IN ('', TG_TABLE_SCHEMA) THEN
         RETURN NULL;
     END IF;
     SELECT least(m.version, s.version) INTO earliest FROM store AS s, matching_state AS m;
@@ -413,8 +429,8 @@ BEGIN
             WHERE f.kind IS NULL ORDER BY f.document, s.subscription_id
             RETURNING document
         )
-        SELECT count(pg_notify('notification', n.document::text)::text) INTO told
-        FROM (SELECT DISTINCT document FROM notified) AS n;
+        SELECT count(pg_notify(:channel, n.document::text)::text) INTO told
+        FROM (SELECT DISTINCT document FROM notified) AS n WHERE notifies;
     END LOOP;
     -- Subscriptions with a delay are not matched here: `match_waiting` does it for many documents. Some may have got
     -- their delay since the first statement above, so this is the last one.
@@ -442,6 +458,8 @@ AS $$
 DECLARE
     part bigint[];
     told bigint;
+    -- A transaction that has sent a NOTIFY cannot be prepared.
+    notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
     total bigint := 0;
 BEGIN
     IF NOT EXISTS (SELECT 1 FROM waiting_document WHERE due_at <= clock_timestamp()) THEN
@@ -491,7 +509,8 @@ BEGIN
         ), news AS (
             SELECT n.document, count(*) AS number FROM notified AS n GROUP BY n.document
         )
-        SELECT sum(n.number + 0 * length(pg_notify('notification', n.document::text)::text)) INTO told FROM news AS n;
+        SELECT sum(n.number + CASE WHEN notifies THEN 0 * length(pg_notify(:channel, n.document::text)::text) ELSE 0 END)
+        INTO told FROM news AS n;
         total := total + coalesce(told, 0);
         DELETE FROM waiting_document WHERE document = ANY (part);
     END LOOP;
@@ -503,9 +522,18 @@ BEGIN
 END
 $$;
 
--- Names mean the tables and functions beside it, whatever an inserter's search_path and temporary tables are.
-DO $$ BEGIN
-    EXECUTE format('ALTER FUNCTION publish_document() SET search_path = %I, pg_temp', current_schema());
+-- Names mean the tables and functions beside these, whatever a caller's search_path and temporary tables are. The other
+-- functions use only pg_catalog, and a setting would keep them from being inlined.
+DO $$ DECLARE
+    own text;
+BEGIN
+    FOREACH own IN ARRAY ARRAY[
+        'tag_path_numbers(text[])', 'document_nodes(bytea, text)', 'find_matches(bigint[], boolean, boolean)',
+        'matching_subscriptions(bigint[], boolean, boolean)', 'notifications_of(bigint)', 'publish_document()',
+        'match_waiting()'
+    ] LOOP
+        EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', own, current_schema());
+    END LOOP;
 END $$;
 -- Otherwise anybody could attach it to a table of his own, and make notifications.
 REVOKE EXECUTE ON FUNCTION publish_document() FROM PUBLIC;

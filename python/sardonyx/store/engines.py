@@ -1,0 +1,154 @@
+"""Connections to SQLite and PostgreSQL, set up so that no setting reaches the database's other users."""
+
+from __future__ import annotations
+
+import errno
+import os
+from contextlib import closing
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError
+from sardonyx.store.catalog import executor
+from sardonyx.store.namespace import Namespace
+
+__all__ = ["confine", "create", "enable_wal", "is_own_file", "is_pooled", "private_connection"]
+
+_CONNECTIONS = 50
+"""Nobody who writes should wait for a connection because others read for long."""
+_BUSY_SECONDS = 30
+"""How long a writer waits for others on SQLite."""
+_LOG_PAGES = 32_768
+"""When SQLite's log has so many pages of 4 KiB, the next writer moves them into the database, if nobody else does."""
+
+
+def create(url: str) -> sa.Engine:
+    """The engine for a file or URL. Raises `SettingsError` unless that is SQLite or PostgreSQL."""
+    if "://" not in url:
+        url = f"sqlite:///{url}"
+    try:
+        parsed = sa.make_url(url)
+    except sa.exc.ArgumentError:
+        raise SettingsError(f"{url!r} is neither a file nor the URL of a database") from None
+    if parsed.get_backend_name() == "postgresql":
+        return _postgresql(parsed)
+    if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
+        raise SettingsError(f"{url!r} is no store; it is a file of SQLite or a PostgreSQL database")
+    return _sqlite(parsed)
+
+
+def _postgresql(parsed: sa.URL) -> sa.Engine:
+    # COPY sends UTF-8, whatever the encoding of the database is.
+    engine = sa.create_engine(
+        parsed.set(drivername="postgresql+psycopg"), connect_args={"client_encoding": "UTF8"}, max_overflow=_CONNECTIONS
+    )
+
+    @sa.event.listens_for(engine, "connect", insert=True)
+    def prepare(connection: Any, _record: object) -> None:
+        if is_pooled(connection):
+            # Prepared statements are session state.
+            connection.prepare_threshold = None
+        connection.rollback()
+
+    return engine
+
+
+def _sqlite(parsed: sa.URL) -> sa.Engine:
+    engine = sa.create_engine(parsed, connect_args={"timeout": _BUSY_SECONDS}, max_overflow=_CONNECTIONS)
+    path, opened = str(parsed.database), list[tuple[int, int]]()
+
+    def check_file() -> None:
+        # SQLite would go on in a file that was moved away or deleted, and others would not find what it writes there.
+        if opened and _file_at(path) != opened[0]:
+            said = f"{path} was moved, deleted or replaced while it is in use; start this process again"
+            raise OSError(errno.ESTALE, said)
+
+    @sa.event.listens_for(engine, "do_connect")
+    def look(*_: object) -> None:
+        check_file()
+
+    @sa.event.listens_for(engine, "connect")
+    def prepare(connection: Any, _record: object) -> None:
+        # Transactions begin as `begin` says, and not where the driver thinks that they should.
+        connection.isolation_level = None
+        # The journal mode is stored in the file, so a file of the user's keeps its own. The rest is per connection.
+        if not connection.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall():
+            connection.execute("PRAGMA journal_mode = WAL")
+        elif connection.execute("PRAGMA journal_mode").fetchall() != [("wal",)]:
+            # Spilling would wait for all readers, one of which may be feeding this transaction.
+            connection.execute("PRAGMA cache_spill = OFF")
+        connection.execute("PRAGMA synchronous = FULL")
+        connection.execute(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}")
+        connection.execute("PRAGMA foreign_keys = ON")
+        if not opened and (file := _file_at(path)) is not None:
+            opened.append(file)
+
+    @sa.event.listens_for(engine, "begin")
+    def begin(connection: sa.Connection) -> None:
+        check_file()
+        # A transaction that reads first and writes later would fail if another one wrote in between.
+        reads = connection.get_execution_options().get("reads", False)
+        connection.exec_driver_sql("BEGIN" if reads else "BEGIN IMMEDIATE")
+
+    return engine
+
+
+def _file_at(path: str) -> tuple[int, int] | None:
+    """What tells a file from others that had or will have its path."""
+    try:
+        found = os.stat(path)
+    except OSError:
+        return None
+    return found.st_dev, found.st_ino
+
+
+def is_own_file(engine: sa.Engine) -> bool:
+    """Whether a store is in a SQLite file that had no tables before it."""
+    if engine.dialect.name != "sqlite":
+        return False
+    with engine.connect().execution_options(reads=True) as connection:
+        return connection.exec_driver_sql("SELECT name FROM sqlite_master ORDER BY rowid LIMIT 1").scalar() == "store"
+
+
+def enable_wal(engine: sa.Engine) -> None:
+    """Put a SQLite file of ours into WAL mode, which a restored backup is not in."""
+    with closing(engine.raw_connection()) as pooled:
+        connection: Any = pooled.driver_connection
+        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute("PRAGMA cache_spill = ON")
+
+
+def confine(engine: sa.Engine, namespace: Namespace) -> None:
+    """Let unqualified names mean the store's tables in every PostgreSQL transaction of an engine."""
+    if engine.dialect.name != "postgresql":
+        return
+    # Programs join their own tables through `Store.reading`. But beside a chosen schema these may have our names, and
+    # would take the place of ours if the schema were dropped.
+    statement = namespace.set_search_path(*(() if namespace.is_explicit else namespace.user_path))
+
+    @sa.event.listens_for(engine, "begin")
+    def begin(connection: sa.Connection) -> None:
+        if connection.get_execution_options().get("isolation_level") != "AUTOCOMMIT":
+            executor(connection)(statement)
+
+
+def private_connection(engine: sa.Engine) -> Any:
+    """A new connection of the driver, in autocommit mode, for the caller to close.
+
+    One from the engine's pool might be broken, or have temporary tables of the user's.
+    """
+    pooled = engine.pool.recreate().connect()
+    connection: Any = pooled.driver_connection
+    pooled.detach()
+    if engine.dialect.name == "postgresql":
+        connection.autocommit = True
+    return connection
+
+
+def is_pooled(connection: Any) -> bool:
+    """Whether a psycopg connection goes through a pooler, so that session state would reach other clients.
+
+    A pooler announces a process id of its own making, since it has to route cancel requests.
+    """
+    return bool(connection.execute("SELECT pg_backend_pid()").fetchone()[0] != connection.info.backend_pid)

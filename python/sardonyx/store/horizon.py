@@ -1,0 +1,82 @@
+"""`Horizon`: how far PostgreSQL's log of notifications can be read by number without skipping one."""
+
+from __future__ import annotations
+
+import logging
+import time
+
+from sardonyx.store.catalog import Execute
+from sardonyx.store.namespace import Namespace, literal
+
+__all__ = ["Horizon"]
+
+_COUNTED = 10_000
+"""Up to so many new rows are counted to rule out a gap, which spares the server a look at all its locks."""
+_WARN_SECONDS = 30.0
+
+# An INSERT locks the table, and the sequence before it draws a number; both locks last until its commit is visible.
+# Either lock alone is harmless: a DELETE takes the first, and whoever inspects the sequence may take the second.
+_WRITERS = """
+SELECT virtualtransaction, max(pid) FROM pg_locks
+WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    AND relation IN ({table}::regclass, pg_get_serial_sequence({table}, 'number')::regclass)
+GROUP BY virtualtransaction HAVING count(DISTINCT relation) = 2
+"""
+_RECOVERED = "-1/"
+"""A prepared transaction gets a new virtual id with this prefix when the server restarts."""
+
+_log = logging.getLogger("sardonyx")
+
+
+class Horizon:
+    """The number up to which no notification can appear any more. Not thread-safe.
+
+    Numbers are drawn before the commit, so a gap may still be filled, but only by a transaction that was inserting
+    notifications when the gap was seen. Any other transaction will draw greater numbers, and is not waited for.
+    """
+
+    def __init__(self, namespace: Namespace, end: int = 0) -> None:
+        self._table = namespace.qualified("notification")
+        self._end = self._candidate = end
+        self._awaited: dict[str, int | None] = {}
+        self._warn_at = 0.0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether committed notifications are held back by an open transaction."""
+        return bool(self._awaited)
+
+    def advance(self, execute: Execute) -> int:
+        """The horizon now; does not block. `execute` must be in autocommit mode, for a new snapshot each time."""
+        if self._awaited:
+            writers = self._writers(execute).items()
+            self._awaited = {name: pid for name, pid in writers if name in self._awaited or name.startswith(_RECOVERED)}
+            if self._awaited:
+                if time.monotonic() >= self._warn_at:
+                    self.warn()
+                return self._end
+            self._end = self._candidate
+        ((last, count),) = execute(
+            f"SELECT (SELECT coalesce(max(number), 0) FROM {self._table}), count(*) FROM {self._table} "
+            f"WHERE number > {self._end} AND number <= {self._end + _COUNTED}"
+        )
+        if last > self._end + count:
+            self._candidate, self._awaited = last, self._writers(execute)
+            self._warn_at = time.monotonic() + _WARN_SECONDS
+        if not self._awaited:
+            self._end = max(self._end, last)
+        return self._end
+
+    def warn(self) -> None:
+        """Log who holds notifications back."""
+        names = sorted(f"process {pid}" if pid else "a prepared transaction" for pid in self._awaited.values())
+        _log.warning(
+            "notifications are held back until PostgreSQL transactions that inserted into %s end: %s",
+            self._table,
+            ", ".join(names),
+        )
+        self._warn_at = time.monotonic() + _WARN_SECONDS
+
+    def _writers(self, execute: Execute) -> dict[str, int | None]:
+        return {row[0]: row[1] for row in execute(_WRITERS.format(table=literal(self._table)))}

@@ -1,0 +1,141 @@
+"""Databases that release f61aa92 wrote (tests/releases/writers/sql.py) open whole, and work goes on in them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import lzma
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from sardonyx import Document
+from sardonyx.relational import Matcher, install, listen, update
+from sardonyx.relational.installation import Position
+from sardonyx.store import Store, match_waiting
+from tests.releases.writers.sql import ORDER, insert
+from tests.service.conftest import make, soon
+from tests.service.receiver import receiving
+from tests.sql.test_embedded import notified
+from tests.support.databases import APPLICATION, Database, empty_database, snapshot, sql, unchanged
+
+FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "sql"
+EXPECTED = json.loads((FIXTURES / "expected.json").read_text())
+MATCHES = ["big", "open", "shop", "swiss"]
+
+
+def unpack(name: str, folder: Path) -> Path:
+    (folder / name).write_bytes(lzma.decompress((FIXTURES / f"{name}.xz").read_bytes()))
+    return folder / name
+
+
+@pytest.fixture
+def installed(server: str, tmp_path: Path) -> str:
+    """The release's installation, on a server that has reached its transaction ids."""
+    url = empty_database(server)
+    sql(url, unpack("postgresql.sql", tmp_path).read_text())
+    ((behind,),) = sql(url, "SELECT max(transaction::text::bigint) - txid_current() FROM notification")
+    sql(url, *["SELECT txid_current()"] * max(1, behind))
+    return url
+
+
+@pytest.fixture(params=["sqlite", "postgresql"])
+def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
+    return unpack("store.db", tmp_path) if request.param == "sqlite" else request.getfixturevalue("installed")
+
+
+def test_opening_moves_only_the_version(old: Database) -> None:
+    """After that the application can start to use Alembic."""
+    before = {key: value for key, value in snapshot(old).items() if not key[2].startswith("alembic_version")}
+    with Store(old) as store, closing(Matcher(store)) as matcher:
+        assert set(matcher.match_batch([Document("x", ORDER, "shop")]).ids()[0]) - {"hooked"} == set(MATCHES)
+    assert snapshot(old, before) == before
+    assert sql(old, "SELECT * FROM sardonyx_version") == [("0005",)]
+    sql(old, *APPLICATION)
+    with unchanged(old, may_add=False):
+        Store(old).close()
+
+
+@pytest.mark.parametrize(
+    "change", ["INSERT INTO alembic_version VALUES ('ae10')", "UPDATE alembic_version SET version_num = '0003'"]
+)
+def test_a_version_table_that_the_application_took_over(old: Database, change: str) -> None:
+    sql(old, change)
+    with unchanged(old), Store(old) as store:
+        assert "big" in store.broker()
+
+
+def test_sqlite_and_duckdb_go_on(tmp_path: Path) -> None:
+    copy = unpack("copy.duckdb", tmp_path)
+    with Store(unpack("store.db", tmp_path)) as store:
+        assert [each.notification_id for _, each in store.notifications()] == EXPECTED["sqlite"]
+        assert [each.document_id for each in match_waiting(store)] == ["o1", "o2"]
+        with unchanged(copy, may_add=False), closing(Matcher(store, copy)) as matcher:
+            assert matcher.match_batch([Document("x", ORDER, "shop")]).ids() == [MATCHES]
+        store.register_many([("total", "//@total")])
+        for name, database in (("o3", None), ("o4", copy)):
+            with closing(Matcher(store, database)) as matcher:
+                report = store.publish([Document(each, ORDER, "shop") for each in ("o1", name)], matcher)
+            assert (report.repetitions, notified(store)[name]) == (1, [*MATCHES, "total"])
+
+
+@pytest.mark.parametrize("reinstalls", [False, True])
+def test_postgresql_goes_on_from_every_position(installed: str, reinstalls: bool) -> None:
+    """Also from those where the order of transactions differs from that of numbers."""
+    positions, ids = zip(*EXPECTED["listen"], strict=True)
+    assert sorted(positions) != sorted(positions, key=lambda position: position[1])
+    with Store(installed) as store, psycopg.connect(installed) as unrelated:
+        if reinstalls:
+            install(store)
+            assert sql(installed, "SELECT count(*) FROM pg_indexes WHERE indexdef ~ 'tag_path USING hash'") == [(2,)]
+        unrelated.execute("CREATE TABLE report AS SELECT 1")
+        store.register_many([("total", "//@total")])
+        update(store)
+        assert sql(installed, insert("o4"), "SELECT match_waiting()") == [(4,)]
+        assert notified(store)["o4"] == sorted([*MATCHES, "hooked", "late", "total"])
+        new = [each.notification_id for _, each in store.notifications(after=len(ids))]
+        for read, position in enumerate(positions, 1):
+            heard = [each.notification_id for _, each in listen(store, Position(*position), timeout=0)]
+            assert sorted(heard) == sorted([*ids[read:], *new])
+
+
+def test_a_role_that_may_not_migrate(installed: str) -> None:
+    """It works before the owner has opened the store, and keeps its privileges after that."""
+    sql(installed, "CREATE ROLE auditor LOGIN", "GRANT SELECT ON ALL TABLES IN SCHEMA public TO auditor")
+    for role in ("auditor", "postgres", "auditor"):
+        with Store(installed.replace("postgres@", f"{role}@")) as store:
+            assert len(list(listen(store, timeout=0))) == len(EXPECTED["listen"])
+
+
+def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> None:
+    """Until it is installed again, its functions take the key of `public`; `update` has to wait for them."""
+    sql(installed, "ALTER SCHEMA public RENAME TO own", "ALTER FUNCTION own.publish_document SET search_path = own")
+    with Store(installed, schema="own") as store, ThreadPoolExecutor(1) as pool:
+        store.register_many([("new", "/new")])
+        with psycopg.connect(installed) as slow:
+            slow.execute("INSERT INTO own.document (document_id, payload) VALUES ('slow', '<new/>')")
+            updating = pool.submit(update, store)
+            while not slow.execute("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").fetchall():
+                assert not updating.done()
+        updating.result()
+        sql(installed, "INSERT INTO own.document (document_id, payload) VALUES ('later', '<new/>')")
+        assert notified(store)["later"] == ["new"]
+
+
+def test_the_service_delivers_from_its_cursor(installed: str, tmp_path: Path) -> None:
+    async def run() -> None:
+        async with receiving() as receiver:
+            sql(installed, f"UPDATE endpoint SET url = '{receiver.url}'")
+            service = make(tmp_path, store=installed)
+            await service.start()
+            try:
+                await service.publish(Document("o4", ORDER))
+                await soon(lambda: "o4" in receiver.documents())
+            finally:
+                await service.close()
+            assert receiver.documents() == ["o1", "o2", "o3", "o4"]
+
+    asyncio.run(run())

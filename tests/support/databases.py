@@ -1,0 +1,125 @@
+"""Databases that an application already uses, and a check that its objects stay as they were."""
+
+from __future__ import annotations
+
+import sqlite3
+import uuid
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any
+
+import duckdb
+import psycopg
+
+Database = str | Path
+"""The URL of a PostgreSQL database, or a file of SQLite or (with the suffix .duckdb) DuckDB."""
+
+APPLICATION = [
+    # Its revision is also one of ours.
+    "CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL CONSTRAINT alembic_version_pkc PRIMARY KEY)",
+    "INSERT INTO alembic_version VALUES ('0005')",
+    "CREATE TABLE invoice (id INTEGER PRIMARY KEY, total INTEGER)",
+    "INSERT INTO invoice VALUES (1, 250), (2, 75)",
+    "CREATE VIEW large_invoice AS SELECT id FROM invoice WHERE total > 100",
+    # Sardonyx has temporary tables of these names.
+    *(f"CREATE TABLE {name} AS SELECT 7 AS number" for name in ("value_match", "document_range", "incoming_condition")),
+]
+_OTHER_SCHEMA = [
+    "CREATE SCHEMA archive",
+    *(f"CREATE TABLE archive.{name} AS SELECT 7 AS number" for name in ("document", "signature", "verification")),
+]
+
+_OBJECTS = {
+    "postgresql": """
+        SELECT o.kind, n.nspname, o.name, o.definition FROM (
+            SELECT CASE relkind WHEN 'r' THEN 'table' ELSE 'relation' END, relnamespace, relname,
+                concat(oid, relacl, relnatts, relhastriggers, relhasindex, pg_get_viewdef(oid)) FROM pg_class
+            UNION ALL SELECT 'function', pronamespace, proname, concat(oid, proacl, proconfig, prosrc) FROM pg_proc
+            UNION ALL SELECT 'type', typnamespace, typname, oid::text FROM pg_type WHERE typtype IN ('d', 'e')
+            UNION ALL SELECT 'schema', oid, nspname, nspacl::text FROM pg_namespace
+            UNION ALL SELECT 'trigger', relnamespace, tgname, pg_get_triggerdef(t.oid)
+            FROM pg_trigger AS t JOIN pg_class AS c ON c.oid = tgrelid WHERE NOT tgisinternal
+        ) AS o (kind, namespace, name, definition) JOIN pg_namespace AS n ON n.oid = o.namespace
+        WHERE n.nspname !~ '^(pg_|information_schema)'
+    """,
+    "sqlite": """
+        SELECT type, 'main', name, sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%'
+        UNION ALL SELECT 'setting', 'main', 'journal_mode', journal_mode FROM pragma_journal_mode
+    """,
+    "duckdb": """
+        SELECT 'table', schema_name, table_name, sql FROM duckdb_tables()
+        UNION ALL SELECT 'view', schema_name, view_name, sql FROM duckdb_views() WHERE NOT internal
+    """,
+}
+
+
+def _dialect(database: Database) -> str:
+    if isinstance(database, str):
+        return "postgresql"
+    return "duckdb" if database.suffix == ".duckdb" else "sqlite"
+
+
+def _connect(database: Database) -> closing[Any]:
+    if isinstance(database, str):
+        return closing(psycopg.connect(database, autocommit=True, prepare_threshold=None))
+    if _dialect(database) == "duckdb":
+        return closing(duckdb.connect(database))
+    connection = sqlite3.connect(database, isolation_level=None)
+    connection.execute("PRAGMA synchronous = OFF")
+    return closing(connection)
+
+
+def sql(database: Database, *statements: str) -> list[tuple[Any, ...]]:
+    """Run statements as the application would, in autocommit mode; returns the rows of the last."""
+    with _connect(database) as connection:
+        for statement in statements:
+            cursor = connection.execute(statement)
+            rows = cursor.fetchall() if cursor.description else []
+        return rows
+
+
+def snapshot(database: Database, only: Any = None) -> dict[tuple[str, str, str], object]:
+    """The definitions and rows of all objects, or `only` some, by kind, schema and name."""
+    found: dict[tuple[str, str, str], object] = {}
+    with _connect(database) as connection:
+        for kind, schema, name, definition in connection.execute(_OBJECTS[_dialect(database)]).fetchall():
+            if only is None or (kind, schema, name) in only:
+                rows = connection.execute(f'SELECT * FROM "{schema}"."{name}"').fetchall() if kind == "table" else []
+                found[kind, schema, name] = definition, sorted(rows, key=repr)
+    return found
+
+
+@contextmanager
+def unchanged(database: Database, may_add: bool = True) -> Iterator[None]:
+    """Fail if any object that exists now is changed or gone at the end."""
+    before = snapshot(database)
+    yield
+    after = snapshot(database, before if may_add else None)
+    assert after == before, [key for key in before.keys() | after.keys() if before.get(key) != after.get(key)]
+
+
+def empty_database(server: str, options: str = "") -> str:
+    """The URL of a new PostgreSQL database."""
+    name = f"test_{uuid.uuid4().hex}"
+    sql(server, f"CREATE DATABASE {name} {options}")
+    return server.replace("/postgres?", f"/{name}?")
+
+
+@contextmanager
+def postgresql_in_use(server: str) -> Iterator[str]:
+    """The URL of a new database with an application's objects, which must be unchanged at the end."""
+    url = empty_database(server)
+    sql(url, *APPLICATION, *_OTHER_SCHEMA)
+    with unchanged(url):
+        yield url
+
+
+@contextmanager
+def sqlite_in_use(path: Path, journal_mode: str = "wal") -> Iterator[Path]:
+    """The same for a new SQLite file."""
+    path.parent.mkdir(mode=0o700, exist_ok=True)
+    path.touch(mode=0o600)
+    sql(path, f"PRAGMA journal_mode = {journal_mode}", *APPLICATION)
+    with unchanged(path):
+        yield path
