@@ -42,7 +42,9 @@ def test_odd_queries(engine: str, opened: Open) -> None:
     oracle = Broker(BrokerSettings(matcher="naive"))
     for one in (store, oracle):
         assert one.register_many(given).refused == ()
-    assert matcher.match_batch(DOCUMENTS).ids() == oracle.match_batch(DOCUMENTS).ids()
+    # The names of the last documents exceed a broker's limits, which PostgreSQL alone does not have.
+    documents = DOCUMENTS[: 3 if engine == ALONE else None]
+    assert matcher.match_batch(documents).ids() == oracle.match_batch(documents).ids()
 
 
 def test_very_long_queries_are_not_for_libxml2() -> None:

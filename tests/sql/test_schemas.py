@@ -53,6 +53,7 @@ def test_everything_is_in_the_schema(database: str, tmp_path: Path) -> None:
     for wrong in ((), ("--schema", "sardonix")):
         with unchanged(database, may_add=False), pytest.raises(SettingsError, match="one of: sardonyx"):
             command("match-waiting", database, *wrong)
+    assert "public gets a new store, beside: sardonyx" in command("install", database)
 
 
 def test_the_name_of_a_schema_is_text(database: str, tmp_path: Path) -> None:

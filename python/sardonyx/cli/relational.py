@@ -37,8 +37,7 @@ def _opened(
     """
 
     def precheck(catalog: Catalog) -> None:
-        if not makes:
-            _check_schema(catalog)
+        _check_schema(catalog, makes)
         if check is not None:
             check(catalog)
 
@@ -65,13 +64,15 @@ def _opened(
             raise click.ClickException(f"{name}: {cause}") from error
 
 
-def _check_schema(catalog: Catalog) -> None:
-    """A mistyped or forgotten --schema must not create a second, empty store."""
+def _check_schema(catalog: Catalog, makes: bool) -> None:
+    """A mistyped or forgotten --schema must not silently create a second, empty store."""
     from sardonyx.store.schema import has_store, schemas_with_stores
 
     if catalog.dialect == "postgresql" and not has_store(catalog):
         others = schemas_with_stores(catalog)
-        if others or catalog.namespace.is_explicit:
+        if makes and others:
+            common.warn(f"the schema {catalog.namespace.schema} gets a new store, beside: {', '.join(others)}")
+        elif not makes and (others or catalog.namespace.is_explicit):
             advice = f"use --schema with one of: {', '.join(others)}" if others else "register subscriptions first"
             raise click.UsageError(f"no store in the schema {catalog.namespace.schema}; {advice}")
 
