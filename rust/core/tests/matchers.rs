@@ -10,10 +10,8 @@ use sardonyx_core::matcher::{Inverted, Matches, Settings, naive};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use std::path::PathBuf;
 
-fn shared(path: &str) -> Option<PathBuf> {
-    let path = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared")).join(path);
-    path.exists().then_some(path)
-}
+mod support;
+use support::shared;
 
 fn segment<'a>(queries: impl IntoIterator<Item = (String, &'a str)>) -> Segment {
     let mut builder = SegmentBuilder::default();

@@ -1,11 +1,11 @@
 //! Documents made to hurt: refused or read within bounds.
 
-mod support;
-
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use sardonyx_core::document::{Doctype, Document, DocumentError, DocumentErrorKind, Limits, parse};
-use support::{files, shared};
 
 /// Reads a document, which must not take long.
 fn bounded(input: &[u8], limits: &Limits) -> Result<Document, DocumentError> {
@@ -18,23 +18,43 @@ fn bounded(input: &[u8], limits: &Limits) -> Result<Document, DocumentError> {
     outcome
 }
 
+/// The text of a document with this internal subset and root element, or the kind of its error.
+fn text_with(subset: &str, root: &str) -> Result<String, DocumentErrorKind> {
+    let outcome = bounded(format!("<!DOCTYPE r [{subset}]>{root}").as_bytes(), &Limits::default());
+    outcome.map(|document| document.string_value(0).to_owned()).map_err(|error| error.kind)
+}
+
 #[test]
-fn known_attacks_are_refused_or_bounded() {
-    let Some(folder) = shared("data/suites/entity-attacks-defusedxml") else { return };
-    let paths = files(&folder, ".xml");
-    assert!(paths.len() >= 10);
-    for path in paths {
-        let outcome = bounded(&std::fs::read(&path).unwrap(), &Limits::default());
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        let expected = match name.as_str() {
-            "cyclic.xml" => Some(DocumentErrorKind::NotWellFormed),
-            "external.xml" | "external_file.xml" => Some(DocumentErrorKind::UnreadEntity),
-            "quadratic.xml" => Some(DocumentErrorKind::Limit),
-            // Small expansions and declarations without entities are honest.
-            _ => None,
-        };
-        assert_eq!(outcome.err().map(|error| error.kind), expected, "{name}");
+fn recursive_entities_are_refused() {
+    for subset in ["<!ENTITY a 'x&a;'>", "<!ENTITY a '&b;'><!ENTITY b '&c;'><!ENTITY c '&a;'>"] {
+        for root in ["<r>&a;</r>", "<r v='&a;'/>"] {
+            assert_eq!(text_with(subset, root), Err(DocumentErrorKind::NotWellFormed), "{subset} {root}");
+        }
     }
+    assert_eq!(text_with("<!ENTITY a '&b;&b;'><!ENTITY b 'x'>", "<r>&a;&a;</r>").as_deref(), Ok("xxxx"));
+}
+
+#[test]
+fn external_entities_and_subsets_are_never_read() {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("external.dtd");
+    std::fs::write(&file, "<!ENTITY a 'from the file'>").unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    server.set_nonblocking(true).unwrap();
+    let (path, address) = (file.display(), server.local_addr().unwrap());
+    for location in [path.to_string(), format!("file://{path}"), format!("http://{address}/external.dtd")] {
+        for subset in [
+            format!("<!ENTITY a SYSTEM '{location}'>"),
+            format!("<!ENTITY a PUBLIC 'name' '{location}'>"),
+            format!("<!ENTITY b SYSTEM '{location}'><!ENTITY a '&b;'>"),
+            format!("<!ENTITY % p SYSTEM '{location}'>%p;"),
+        ] {
+            assert_eq!(text_with(&subset, "<r>&a;</r>"), Err(DocumentErrorKind::UnreadEntity), "{subset}");
+            assert_eq!(text_with(&subset, "<r>unused</r>").as_deref(), Ok("unused"), "{subset}");
+        }
+        let text = format!("<!DOCTYPE r SYSTEM '{location}'><r>&a;</r>");
+        assert_eq!(bounded(text.as_bytes(), &Limits::default()).unwrap_err().kind, DocumentErrorKind::UnreadEntity);
+    }
+    assert_eq!(server.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "the parser connected to the server");
 }
 
 #[test]

@@ -5,16 +5,9 @@ use std::path::{Path, PathBuf};
 
 use sardonyx_core::document::{Document, DocumentError, Limits, NodeKind, parse_str};
 
-#[allow(clippy::print_stderr)] // a skipped test must say so
-/// A folder or file of the shared test data, or `None` with a reason on the standard error stream.
-pub(crate) fn shared(name: &str) -> Option<PathBuf> {
-    let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared")).join(name);
-    if path.exists() {
-        return Some(path);
-    }
-    eprintln!("skipped: no test data at {}", path.display());
-    None
-}
+mod shared;
+#[allow(unused_imports)]
+pub(crate) use shared::shared;
 
 /// All files below a folder whose names end in `ending`, sorted.
 pub(crate) fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {

@@ -1,6 +1,5 @@
 //! What the XPath tests share: documents, one-off evaluation, the shared folder.
 #![allow(dead_code)] // each test binary uses a part
-#![allow(clippy::print_stderr)] // why a test was skipped
 
 use sardonyx_core::document::{self, Document, Limits};
 use sardonyx_core::xpath::ast::{Constant, ConstantRef};
@@ -8,20 +7,14 @@ use sardonyx_core::xpath::error::XPathError;
 use sardonyx_core::xpath::evaluate::{Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
-use std::path::PathBuf;
 
 /// No limit on costs.
 pub(crate) const UNLIMITED: u64 = u64::MAX;
 
-/// A path in the shared folder; `None`, with the reason printed, where the folder is absent.
-pub(crate) fn shared(path: &str) -> Option<PathBuf> {
-    let root = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared"));
-    if !root.is_dir() {
-        eprintln!("skipped: {} is not there", root.display());
-        return None;
-    }
-    Some(root.join(path))
-}
+#[path = "../support/shared.rs"]
+mod shared;
+#[allow(unused_imports)]
+pub(crate) use shared::shared;
 
 /// Reads a document without tight limits.
 pub(crate) fn read(bytes: &[u8]) -> Document {
