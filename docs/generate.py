@@ -219,7 +219,7 @@ def signature(name: str, value: Any) -> str:
             continue
         if parameter.kind is kinds[1] and "*" not in "".join(part[0] for part in parts):
             parts.append("*")
-        star = "*" if parameter.kind is kinds[0] else ""
+        star = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, "")
         kind = "" if parameter.annotation is inspect.Parameter.empty else f": {parameter.annotation}"
         default = "" if parameter.default is inspect.Parameter.empty else f" = {parameter.default!r}"
         parts.append(f"{star}{parameter.name}{kind}{default}")

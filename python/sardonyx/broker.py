@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from itertools import islice
-from pathlib import Path
 from typing import Any, Literal, get_args, overload
 from warnings import warn
 
@@ -26,6 +25,7 @@ from sardonyx.compat.settings import old_schema
 from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, UnknownSubscriptionError, from_core
 from sardonyx.explanation import Explanation
 from sardonyx.joins.session import JoinSession, sharing, to_microseconds
+from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
 from sardonyx.repeats import Registered, replaced
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
@@ -142,7 +142,7 @@ class Broker(OldBroker):
         limits = settings.limits
         broker = cls.__new__(cls)
         index = _core.Index.load(
-            os.fspath(path),
+            os.fspath(local_path(path, "the index file")),
             verify,
             limits.cost_limit,
             limits.for_core(),
@@ -604,14 +604,14 @@ class Broker(OldBroker):
         ...     Broker.load(pathlib.Path(folder) / "one.sdx").match("<a/>")
         ['1']
         """
-        return self._index.save(os.fspath(path))
+        return self._index.save(os.fspath(local_path(path, "the index file")))
 
     def save_state(self, path: str | os.PathLike[str]) -> None:
         """Write to a file what joins remember: documents that may still join, and the watermark.
 
         `restore_state` continues with it, in a broker that has the same subscriptions.
         """
-        durable.write_bytes(Path(path), self._session.state.save(self._index))
+        durable.write_bytes(local_path(path, "the state file"), self._session.state.save(self._index))
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:
         """Continue with the state of joins that `save_state` wrote.
@@ -632,7 +632,7 @@ class Broker(OldBroker):
         >>> len(two.publish(Document("s1", "<ship><sku>K</sku></ship>")))
         1
         """
-        with open(path, "rb") as file:
+        with open(local_path(path, "the state file"), "rb") as file:
             saved = file.read()
         try:
             self._session.state.restore(self._index, saved)

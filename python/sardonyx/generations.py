@@ -25,6 +25,7 @@ from typing import Any
 
 from sardonyx import _core
 from sardonyx.broker import Broker
+from sardonyx.compat.members import OldGeneration
 from sardonyx.durable import file_lock, fsync_path, read_json, write_json
 from sardonyx.errors import GenerationError
 from sardonyx.locations import local_path
@@ -52,7 +53,7 @@ _LOG = logging.getLogger("sardonyx")
 
 
 @dataclass(frozen=True, slots=True)
-class Generation:
+class Generation(OldGeneration):
     """One published index."""
 
     number: int

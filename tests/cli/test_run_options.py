@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from sardonyx.cli import codes, main
 from sardonyx.cli.run import described, read_settings
-from sardonyx.spark import BatchReport
+from sardonyx.spark import BatchReport, PipelineSettings
 
 OPTIONS = ("source", "source_format", "source_options", "record", "stream", "subscriptions", "dtd", "sink",
            "sink_format", "sink_options", "checkpoint", "trigger", "cores")  # fmt: skip
@@ -18,7 +18,7 @@ def settings(tmp_path: Path, text: str, **given: Any) -> dict[str, Any]:
     file = tmp_path / "pipeline.yaml"
     file.write_text(text)
     options = {name: {} if name.endswith("options") else None for name in OPTIONS}
-    return read_settings(file, {**options, **given}).model_dump(exclude_unset=True, mode="json")
+    return PipelineSettings(**read_settings(file, {**options, **given})).model_dump(exclude_unset=True, mode="json")
 
 
 def test_options_outrank_the_file(tmp_path: Path) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 import sardonyx
 from sardonyx import Broker, BrokerSettings, Limits
-from sardonyx.errors import QueryLimitError, QuerySyntaxError, SubscriptionFileError, UnboundPrefixError
+from sardonyx.errors import QueryLimitError, QuerySyntaxError, SettingsError, SubscriptionFileError, UnboundPrefixError
 
 
 def test_open_takes_files_folders_tables_and_an_index(tmp_path: Path) -> None:
@@ -61,3 +61,9 @@ def test_check_registers_nothing() -> None:
         sardonyx.check("for $a in", language="xquery")
     with pytest.raises(QueryLimitError):
         sardonyx.check(f"/a[b = '{'x' * Limits().query_bytes}']")
+
+
+@pytest.mark.parametrize("method", ["save", "load", "save_state", "restore_state"])
+def test_a_uri_is_no_file_of_a_broker(method: str) -> None:
+    with pytest.raises(SettingsError, match="must be a local path"):
+        getattr(Broker(), method)("s3a://bucket/file")

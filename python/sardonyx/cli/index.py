@@ -14,8 +14,8 @@ from rich.text import Text
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common, plots
-from sardonyx.subscriptions import is_index
 from sardonyx.compat.cli import json_line
+from sardonyx.subscriptions import is_index
 
 if TYPE_CHECKING:
     from sardonyx._core import Group

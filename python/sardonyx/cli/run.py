@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.cli import codes, common, java, places
+from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.joins.session import from_microseconds
 from sardonyx.locations import local_path
@@ -67,6 +68,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 )
 @click.option("--source", metavar="PATH", help="Documents: a file, a folder with all below it, or a pattern.")
 @click.option("--source-format", metavar="NAME", help="Spark's format of the source.  [default: binaryFile]")
+@old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
 @_options("source")
 @click.option("--record", metavar="NAME", help="Split large files: the element that is one document.")
 @click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
@@ -74,6 +76,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option("--dtd", metavar="FILE", help="The DTD that most documents follow: changes costs, no answer.")
 @click.option("--sink", metavar="PATH", help="Where the results go.  [default: print them]")
 @click.option("--sink-format", metavar="NAME", help="Spark's format of the sink.  [default: parquet with --sink]")
+@old_flag("--sink-kind", "--sink-format", ("parquet", "jsonl", "console"))
 @_options("sink")
 @click.option(
     "--checkpoint",
@@ -117,7 +120,12 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
     """
     with common.failures():
         spark = load_spark()
-        settings: PipelineSettings = read_settings(config_file, given)
+        from sardonyx.compat import spark_config, spark_pipeline, spark_progress
+
+        merged, old_totals = read_settings(config_file, given), spark_progress.Totals()
+        if spark_config.old_keys(merged):
+            context.exit(spark_pipeline.run_command(merged, as_json))
+        settings: PipelineSettings = spark.PipelineSettings(**merged)
         _check(settings)
         totals: dict[str, int] = {}
         refused = 0
@@ -128,7 +136,7 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
             for name, count in batch.counts.items():
                 totals[name] = totals.get(name, 0) + count
             if as_json:
-                click.echo(json.dumps(dataclasses.asdict(batch)))
+                click.echo(json.dumps(dataclasses.asdict(batch) | old_totals.json_keys(batch)))
             else:
                 click.echo(described(batch), err=True)
 
@@ -144,13 +152,12 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
     context.exit(codes.REFUSED if refused else codes.FOUND)
 
 
-def read_settings(file: Path | None, given: Mapping[str, Any]) -> PipelineSettings:
+def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]:
     """The settings of a YAML file, overridden by the options that were given; raises `SettingsError`."""
-    from sardonyx.spark import PipelineSettings
-
     settings: dict[str, Any] = {} if file is None else read_yaml(file)
     for part in ("source", "sink"):
         own = {"path": given[part], "format": given[f"{part}_format"], "options": given[f"{part}_options"] or None}
+        own["kind"] = given.get(f"{part}_kind")
         if part == "source":
             own |= {"record": given["record"], "stream": given["stream"]}
         own = {name: value for name, value in own.items() if value is not None}
@@ -165,7 +172,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> PipelineSettin
             settings[name] = given[name]
     if given.get("allow_state_loss"):
         settings["allow_state_loss"] = True
-    return PipelineSettings(**settings)
+    return settings
 
 
 def read_yaml(path: Path) -> dict[str, Any]:

@@ -19,16 +19,21 @@ F = TypeVar("F", bound=Callable[..., Any])
 _NOT_THE_CALLER = {"sardonyx", "pydantic", "pydantic_settings", "dataclasses", "contextlib"}
 
 
-def warn(old: str, new: str) -> None:
-    """Issue a `DeprecationWarning` at the caller's line: the nearest one outside Sardonyx and what it calls through."""
-    frame, level = sys._getframe(), 1
+def caller_level() -> int:
+    """The `stacklevel` of the user's line: the nearest one outside Sardonyx and what it calls through."""
+    frame, level = sys._getframe(1), 1
     while frame.f_back is not None:
         if not frame.f_code.co_filename.startswith("<frozen importlib"):  # `stacklevel` does not count these
             if frame.f_globals.get("__name__", "").partition(".")[0] not in _NOT_THE_CALLER:
                 break
             level += 1
         frame = frame.f_back
-    warnings.warn(f"{old} is deprecated; use {new}", DeprecationWarning, stacklevel=level)
+    return level
+
+
+def warn(old: str, new: str) -> None:
+    """Issue a `DeprecationWarning` at the user's line."""
+    warnings.warn(f"{old} is deprecated; use {new}", DeprecationWarning, stacklevel=caller_level())
 
 
 def attribute(old: str, new: str, get: Callable[[Any], Any] | None = None) -> Any:
@@ -85,7 +90,7 @@ def adapter(path: str, parameters: str) -> Callable[[F], F]:
 
 def _install(target: F, call: Callable[..., Any], parameters: tuple[str, ...]) -> F:
     adapted: Any = target if isinstance(target, type) else call
-    if adapted is target:
+    if isinstance(target, type):
         adapted.__init__ = call
     adapted.__deprecated_parameters__ = parameters
     return cast("F", adapted)

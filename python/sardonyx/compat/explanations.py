@@ -9,11 +9,11 @@ from typing import Any
 from sardonyx.compat import deprecated_parameters, warn
 from sardonyx.compat.members import details_of
 from sardonyx.explanation import Explanation, Part
-from sardonyx.model import MatchedNode
+from sardonyx.model import MatchedNode, Subscription
 
 
-def _record(name: str, fields: str) -> Any:
-    return make_dataclass(name, fields.split(), frozen=True, namespace={"__module__": __name__})
+def _record(name: str, fields: str, *bases: type) -> Any:
+    return make_dataclass(name, fields.split(), bases=bases, frozen=True, namespace={"__module__": __name__})
 
 
 Clause = _record("Clause", "text held depth nodes reason")
@@ -30,7 +30,17 @@ class _OfLanguage(type):
         return isinstance(value, Explanation) and value.language == cls.language
 
 
-PlanExplanation = _OfLanguage("PlanExplanation", (), {"language": "xquery"})
+class _Plan(metaclass=_OfLanguage):
+    language = "xquery"
+
+    @staticmethod
+    def from_core(subscription_id: str, stream_matched: bool, said: dict[str, Any]) -> Explanation:
+        made = Explanation.of_transformation(Subscription(subscription_id, said["query"], "xquery"), None, said)
+        return made._with({**said, "stream_matched": stream_matched})
+
+
+_PLAN = "subscription_id query matched stream_matched strategy triggers plan result error"
+PlanExplanation = _record("PlanExplanation", _PLAN, _Plan)
 JoinExplanation = _OfLanguage("JoinExplanation", (), {"language": "xscl"})
 
 

@@ -7,6 +7,7 @@ import functools
 from collections.abc import Mapping
 from datetime import timedelta
 from pkgutil import resolve_name
+from types import SimpleNamespace
 from typing import Any, Self
 
 from sardonyx.compat import F, _install, attribute, warn
@@ -115,6 +116,17 @@ def details_of(explanation: OldExplanation) -> Mapping[str, Any]:
 
 def _restored(cls: Any, values: list[Any], details: Mapping[str, Any]) -> Any:
     return cls(*values)._with(details)
+
+
+class OldGeneration:
+    """Of `Generation`."""
+
+    __slots__ = ()
+
+    def reference(self: Any) -> Any:
+        """Deprecated; use the fields."""
+        warn("Generation.reference()", "path, content_hash and number")
+        return SimpleNamespace(path=self.path, content_hash=self.content_hash, generation=self.number)
 
 
 class OldPopulation:

@@ -69,7 +69,9 @@ class _DataclassFields:
         return _dataclass_fields(*cls.model_fields, *_hints(settings))
 
 
-class _OldSettings:
+class OldSettings:
+    """Of all settings that were dataclasses."""
+
     __dataclass_fields__ = _DataclassFields()
 
     @model_validator(mode="wrap")
@@ -90,7 +92,7 @@ class _OldSettings:
         return settings
 
 
-class OldLimits(_OldSettings):
+class OldLimits(OldSettings):
     """Of `Limits`."""
 
     __deprecated_parameters__ = (
@@ -100,21 +102,21 @@ class OldLimits(_OldSettings):
     )  # fmt: skip
 
 
-class OldXPushSettings(_OldSettings):
+class OldXPushSettings(OldSettings):
     """Of `XPushSettings`."""
 
     __deprecated_parameters__ = ("top_down", "early", "order", "training", "precompute_values", "store_bytes")
     order = attribute("order", "BrokerSettings.dtd", lambda self: _hints(self).get("order"))
 
 
-class OldJoinSettings(_OldSettings):
+class OldJoinSettings(OldSettings):
     """Of `JoinSettings`."""
 
     __deprecated_parameters__ = ("lateness_us", "state_bytes", "memory_bytes", "results", "timestamps", "namespaces")
     lateness_us = attribute("lateness_us", "lateness", lambda self: self.for_core()["lateness_us"])
 
 
-class OldBrokerSettings(_OldSettings):
+class OldBrokerSettings(OldSettings):
     """Of `BrokerSettings`."""
 
     __deprecated_parameters__ = (

@@ -18,6 +18,8 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
+from sardonyx.compat.names import old_names
+
 if TYPE_CHECKING:
     from sardonyx.spark.columns import Matcher, dead_letter_rows, match_counts, matcher, notification_rows
     from sardonyx.spark.following import match_each_batch
@@ -74,12 +76,12 @@ __all__ = [
 
 def __getattr__(name: str) -> Any:
     """Load a public name; raises `MissingExtraError` where PySpark or what it needs is not installed."""
-    if name not in _PLACES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:
+        if name not in _PLACES:
+            return old_names(__name__)(name)
         module = importlib.import_module(f"{__name__}.{_PLACES[name]}")
     except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] not in {"pyspark", "pandas"}:
+        if (error.name or "").partition(".")[0] not in {"pyspark", "py4j", "pandas"}:
             raise
         from sardonyx.errors import MissingExtraError
 

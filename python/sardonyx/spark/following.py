@@ -103,6 +103,8 @@ class EachBatch:
         self._joins = None if joins is None else BatchJoins(self._followed.directory, self._home, joins, limits)
         self.matcher: Matcher | None = None
         """What matched the last batch."""
+        self.problem: str | None = None
+        """Why changed subscriptions could not be read for it."""
 
     @property
     def join_stats(self) -> Mapping[str, int | None]:
@@ -112,9 +114,9 @@ class EachBatch:
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Match and join a batch, and write what came of it."""
         self.checkpoint.enter(batch.sparkSession, batch_id)
-        _, problem = self._followed.refresh()
-        if problem is not None:
-            _LOG.warning(problem)
+        _, self.problem = self._followed.refresh()
+        if self.problem is not None:
+            _LOG.warning(self.problem)
         generation = pin(self._followed.directory, self._home, batch_id)
         if self.matcher is None or self.matcher.generation != generation:
             population = self._followed.population(generation)

@@ -15,7 +15,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 from pyspark.sql.types import DateType, StringType, TimestampNTZType, TimestampType
 
-from sardonyx import _core
+from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS, sharing
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column_task import WitnessTask, notification_columns
@@ -34,6 +34,11 @@ CHUNK_DOCUMENTS = 4096
 """Documents of a DataFrame that are joined at once; what they have to join with is all that the driver holds of it."""
 
 
+@compat.adapter(
+    "spark_frames:join",
+    "documents subscriptions joins document_id payload stream timestamp source_error limits matcher index_directory "
+    "output_bytes",
+)
 def join(
     documents: DataFrame,
     subscriptions: Any,
@@ -63,9 +68,12 @@ def join(
     settings = joins.for_core()
     population = prepare(subscriptions, limits=limits, dtd=dtd)
     if not population.generation.joins:
-        warnings.warn("there is no join among the subscriptions", stacklevel=2)
+        warnings.warn("there is no join among the subscriptions", stacklevel=compat.caller_level())
     if timestamp is None and not joins.timestamps:
-        warnings.warn("no timestamp is given: all documents happened now, and none before another", stacklevel=2)
+        warnings.warn(
+            "no timestamp is given: all documents happened now, and none before another",
+            stacklevel=compat.caller_level(),
+        )
     settings["lateness_us"] = 0
     engine = JoinEngine(population.generation, settings, limits)
     arrival_us = time.time_ns() // 1000

@@ -18,6 +18,7 @@ from typing import Any
 from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
+from sardonyx import compat
 from sardonyx.locations import local_path
 from sardonyx.spark.checkpoint import checkpoint_path
 from sardonyx.spark.columns import Matcher, match_counts
@@ -54,6 +55,24 @@ class BatchReport:
     """What joins keep, see `EachBatch.join_stats`; empty without joins."""
 
 
+class Hooks:
+    """Where `sardonyx.compat` extends a run; these do nothing extra."""
+
+    metrics: tuple[str, ...] = ()
+    """SQL aggregates over the documents, for `BatchReport.counts`."""
+
+    def batch(self, each: EachBatch, documents: DataFrame, batch_id: int) -> None:
+        """Process a micro-batch."""
+        each(documents, batch_id)
+
+    def count(self, report: BatchReport, joined: DataFrame | None) -> None:
+        """Add to the counts of a batch before they are stored."""
+
+    def poll(self) -> None:
+        """Called regularly in the caller's thread."""
+
+
+@compat.adapter("spark_pipeline:run_pipeline", "config on_progress spark")
 def run_pipeline(
     settings: PipelineSettings, on_batch: Callable[[BatchReport], None] | None = None, spark: SparkSession | None = None
 ) -> None:
@@ -72,18 +91,22 @@ def run_pipeline(
     if settings.checkpoint is not None:
         checkpoint_path(settings.checkpoint)
     session = spark or local_session(settings.cores, settings=settings.spark)
-    run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None))
+    run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
 
 
-def run_documents(documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None]) -> None:
+def run_documents(
+    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+) -> None:
     """Run a pipeline over documents with the columns of `source_documents`."""
     if settings.checkpoint is None:
-        _run_once(documents, settings, on_batch)
+        _run_once(documents, settings, on_batch, hooks)
     else:
-        _run_stream(documents, settings, settings.checkpoint, on_batch)
+        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks)
 
 
-def _run_once(documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None]) -> None:
+def _run_once(
+    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+) -> None:
     spark = documents.sparkSession
     started, counts = time.monotonic(), Observation()
     sink = open_sink(spark, settings, None)
@@ -96,7 +119,7 @@ def _run_once(documents: DataFrame, settings: PipelineSettings, on_batch: Callab
     if population.generation.joins:
         names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
         joined = only_of_joins(join(documents, population, **names, joins=settings.joins, limits=settings.limits))
-    results = result_rows(matched.observe(counts, *match_counts()), joined)
+    results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
     tag = f"sardonyx-{uuid.uuid4().hex}"
 
     def write() -> None:
@@ -104,8 +127,9 @@ def _run_once(documents: DataFrame, settings: PipelineSettings, on_batch: Callab
         sink.claim()
         sink.write(results, 0, matches)
 
-    _interruptible(write, lambda: spark.sparkContext.cancelJobsWithTag(tag))
+    _interruptible(write, lambda: spark.sparkContext.cancelJobsWithTag(tag), hooks.poll)
     report = _report(0, matches, counts, joined, started, {})
+    hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
     if not report.counts["documents"]:
         source = settings.source
@@ -115,16 +139,21 @@ def _run_once(documents: DataFrame, settings: PipelineSettings, on_batch: Callab
 
 
 def _run_stream(
-    documents: DataFrame, settings: PipelineSettings, checkpoint: str, on_batch: Callable[[BatchReport], None]
+    documents: DataFrame,
+    settings: PipelineSettings,
+    checkpoint: str,
+    on_batch: Callable[[BatchReport], None],
+    hooks: Hooks,
 ) -> None:
     started, busy = time.monotonic(), threading.Lock()
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
-        results = result_rows(matched.observe(counts, *match_counts()), joined)
+        results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
+        hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
         on_batch(report)
 
@@ -133,7 +162,7 @@ def _run_stream(
         started = time.monotonic()
         with busy:
             sink.claim()
-            each(batch, batch_id)
+            hooks.batch(each, batch, batch_id)
 
     columns = ("payload", "document_id", "stream", "timestamp")
     options = (settings.joins, settings.limits, settings.dtd, settings.allow_state_loss)
@@ -155,10 +184,10 @@ def _run_stream(
         finally:
             query.stop()
 
-    _interruptible(query.awaitTermination, stop)
+    _interruptible(query.awaitTermination, stop, hooks.poll)
 
 
-def _interruptible(work: Callable[[], Any], stop: Callable[[], Any]) -> None:
+def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:
     """Work in a thread, so that Ctrl-C finds this one outside of a call to the JVM, whose connection it would break."""
     in_main = threading.current_thread() is threading.main_thread()
     # PySpark's own handler would cancel a batch in flight.
@@ -167,7 +196,7 @@ def _interruptible(work: Callable[[], Any], stop: Callable[[], Any]) -> None:
         job = executor.submit(work)
         try:
             while not wait([job], POLL_S).done:
-                pass
+                poll()
         finally:
             stop()
             if in_main:

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from sardonyx import _core
+from sardonyx import _core, compat
 from sardonyx import subscriptions as subscription_files
 from sardonyx.broker import Broker
+from sardonyx.compat.members import OldPopulation
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.locations import local_path, uri_scheme
@@ -25,7 +26,7 @@ __all__ = ["Population", "build_index", "prepare", "temporary_directory"]
 
 
 @dataclass(frozen=True, slots=True)
-class Population:
+class Population(OldPopulation):
     """Subscriptions ready for `matcher` and `join`: a saved index, and what was refused on the way to it."""
 
     generation: Generation
@@ -61,6 +62,7 @@ def local_dtd(dtd: str | os.PathLike[str] | None) -> str | os.PathLike[str] | No
     return local_path(dtd, "dtd") if isinstance(dtd, str | os.PathLike) and uri_scheme(dtd) else dtd
 
 
+@compat.adapter("spark_frames:prepare", "subscriptions directory limits")
 def prepare(
     subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
 ) -> Population:
@@ -84,7 +86,7 @@ def prepare(
         return built
     index, refused, left_out = build_index(subscriptions, limits, dtd)
     for warning in left_out:
-        warnings.warn(warning, stacklevel=2)
+        warnings.warn(warning, stacklevel=compat.caller_level())
     return Population(publish_generation(index, temporary_directory()), refused, left_out)
 
 

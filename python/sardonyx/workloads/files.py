@@ -16,6 +16,7 @@ import pyarrow.csv
 import pyarrow.parquet
 
 from sardonyx.errors import SettingsError
+from sardonyx.locations import local_path
 from sardonyx.workloads.sets import Stream, Workload
 
 __all__ = ["DocumentsAs", "SubscriptionsAs", "Written", "write"]
@@ -73,7 +74,7 @@ def write(
     ...     sorted(file.name for file in written.documents.iterdir()), written.subscriptions.read_text().count("\\n")
     (['1.xml', '2.xml', '3.xml'], 2)
     """
-    target = Path(folder)
+    target = local_path(folder, "the workload's folder")
     if target.exists() and not (target.is_dir() and not any(target.iterdir())):
         raise SettingsError(f"{target} exists already; a workload needs a new folder")
     aside = target.absolute().parent / f".{target.name}.{os.getpid()}.partial"
