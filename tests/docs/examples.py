@@ -34,9 +34,9 @@ _OLD_KEYS = re.compile(r', "document": "[^"]*", "subscription": "[^"]*"(?=}$)', 
 NOT_RUN = "# not run here"
 
 
-def run(page: str) -> int:
-    """Run all examples of a page's text, in the current folder; returns how many there were."""
-    names: dict[str, object] = {"__name__": "__main__"}
+def run(page: str, given: dict[str, object] | None = None) -> int:
+    """Run all examples of a page's text, in the current folder and with the `given` names; returns their number."""
+    names: dict[str, object] = {**(given or {}), "__name__": "__main__"}
     blocks = [found.groups() for found in _BLOCK.finditer(page)]
     ran = 0
     for number, (file, language, text) in enumerate(blocks):

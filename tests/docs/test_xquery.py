@@ -8,12 +8,13 @@ import pytest
 
 from sardonyx import Broker, _core
 from sardonyx.errors import DynamicError, SubscriptionError
+from tests.releases.pages import versions
 
 DOCS = Path(__file__).parents[2] / "docs"
 
 
-def section(heading: str) -> str:
-    return (DOCS / "xquery.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def section(heading: str, page: Path = DOCS / "xquery.md") -> str:
+    return page.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
 
 
 def rows(text: str, *columns: str) -> Iterator[list[str]]:
@@ -31,14 +32,15 @@ def rows(text: str, *columns: str) -> Iterator[list[str]]:
 
 
 def examples() -> Iterator[tuple[str, str, str]]:
-    """Documents, queries and what they give."""
+    """Documents, queries and what they give, on today's page and those of the releases."""
     ordinary = '<a k="1"><b>1</b><b>07</b><c>x</c><e/></a>'
     assert ordinary in section("Values of nodes")
     prefixed = '<q:a xmlns:q="urn:q"><b/></q:a>'
     assert prefixed in section("Namespaces")
     for heading in ("Values of nodes", "Numbers", "Constructed content", "Namespaces"):
         document = prefixed if heading == "Namespaces" else ordinary
-        for example, gives in rows(section(heading), "example", "gives"):
+        tables = "\n\n".join(section(heading, page) for page in versions("xquery.md"))
+        for example, gives in dict.fromkeys(map(tuple, rows(tables, "example", "gives"))):
             queries = example.strip("`").split("`, `")
             yield document, ", ".join(f"({query})" for query in queries) if queries[1:] else queries[0], gives
 

@@ -9,10 +9,15 @@ import pytest
 
 import sardonyx
 from sardonyx.cli import main
+from sardonyx.compat import deprecated_parameters
 from tests.releases.writers import surface
 
 FIXTURES = Path(__file__).with_name("fixtures")
-RELEASES = ["f61aa92"]
+RELEASES = ["3cc8c1a", "f61aa92"]
+SUPERSEDED = {"error workload"}
+"""Where the releases disagree; docs/upgrading.md lists it."""
+ALIASED = {"required cli sardonyx explain --subscription-id"}
+"""Required flags that a deprecated one stands in for."""
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
@@ -36,6 +41,16 @@ def signature_breaks(old, new):
         yield f"the positional parameters are {became}, not {was}"
 
 
+def adapted_parameters(value, old):
+    """Today's parameters as a program of 3cc8c1a sees them. The tests of the adapters call what they declare."""
+    new, declared = surface.parameters(value), deprecated_parameters(value)
+    if declared and [each.partition("=")[0] for each in old if each != "*"] == list(declared[: len(old)]):
+        return old
+    if new[-1:] == ["**fields"]:  # those of a subscription
+        return [*new[:-1], "*", *surface.parameters(sardonyx.Subscription)[2:]]
+    return [was if was in declared else now for was, now in zip(old, new, strict=False)] + new[len(old) :]
+
+
 def python_breaks(release):
     for name, old in json.loads((FIXTURES / release / "surface" / "python.json").read_text()).items():
         module, _, path = name.partition(":")
@@ -48,14 +63,14 @@ def python_breaks(release):
             yield f"{name} is gone"
             continue
         if old is not None:
-            new = surface.parameters(value)
+            new = adapted_parameters(value, old) if release == "3cc8c1a" else surface.parameters(value)
             yield from (f"{name}: {reason}" for reason in signature_breaks(old, new))
 
 
 def fact_breaks(release, today):
     old = set((FIXTURES / release / "surface" / "facts.txt").read_text().splitlines())
-    yield from (f"{fact} is gone" for fact in sorted(old - today) if not fact.startswith("required "))
-    for fact in sorted(today - old):
+    yield from (f"{fact} is gone" for fact in sorted(old - today - SUPERSEDED) if not fact.startswith("required "))
+    for fact in sorted(today - old - ALIASED):
         if fact.startswith("required "):
             words = fact.split()[1:]
             command_or_route = " ".join(words[: -1 if words[-1].startswith("-") else -2])
@@ -84,6 +99,19 @@ def test_a_removed_name_or_parameter_is_noticed(monkeypatch):
     assert set(python_breaks("f61aa92")) >= {
         "sardonyx:check is gone",
         "sardonyx:Broker.save: path is gone",
+    }
+
+
+def test_a_removed_adapter_is_noticed(monkeypatch):
+    monkeypatch.delattr("sardonyx.compat.members.OldBroker.ids")
+    monkeypatch.delitem(sardonyx.compat.names.NAMES["sardonyx.spark"], "match")
+    monkeypatch.setattr(sardonyx.Broker, "explain", sardonyx.Broker.explain.__wrapped__)
+    monkeypatch.setattr("sardonyx.spark.population.prepare", sardonyx.spark.prepare.__wrapped__)
+    assert set(python_breaks("3cc8c1a")) >= {
+        "sardonyx:Broker.ids is gone",
+        "sardonyx.spark:match is gone",
+        "sardonyx:Broker.explain: subscription_id is gone",
+        "sardonyx.spark:prepare: directory is gone",
     }
 
 

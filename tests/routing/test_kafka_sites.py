@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import json
 import os
-import re
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,6 +22,7 @@ from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests import kafka
+from tests.releases.pages import blocks, label, versions
 from tests.routing.kafka_sites import Sites, until
 
 pytestmark = pytest.mark.slow
@@ -194,10 +194,12 @@ def test_operations(sites: Sites, workers: dict[str, Worker]) -> None:
     assert "missing" not in command("topics", sites.files["a"])
 
 
-def test_the_example_of_the_page(sites: Sites, workers: dict[str, Worker], capsys) -> None:
+PROGRAMS = {blocks(page, "python")[0]: label(page) for page in reversed(versions("routing.md"))}
+
+
+@pytest.mark.parametrize("program", PROGRAMS, ids=PROGRAMS.get)
+def test_the_example_of_the_page(program: str, sites: Sites, workers: dict[str, Worker], capsys) -> None:
     """Publishing and reading with a client of Kafka, as docs/routing.md shows it."""
-    page = (Path(__file__).parents[2] / "docs" / "routing.md").read_text()
-    (program,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     for topic in ("documents", "notifications", "matched"):
         assert program.count(f'"{topic}"') == 1
         program = program.replace(f'"{topic}"', repr(sites.settings["a"].topic(topic)))

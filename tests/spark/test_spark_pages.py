@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.releases.pages import FIXTURES, has_changed
 
 pytest.importorskip("pyspark")
 
@@ -17,7 +18,7 @@ SMALL = "--master local[2] --conf spark.ui.enabled=false --conf spark.sql.shuffl
 
 
 def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
-    """In one process, because each needs a JVM of its own otherwise."""
+    """In one process, because each needs a JVM of its own otherwise. Those of releases run where they differ."""
     pages = [
         str(page)
         for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
@@ -25,8 +26,10 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     ]
     assert len(pages) >= 6
     assert str(ROOT / "README.md") in pages
+    released = sorted(FIXTURES.glob("*/pages/*.md"))
+    pages += [str(page) for page in released if "\nfrom pyspark.sql import" in page.read_text() and has_changed(page)]
     done = subprocess.run(
-        [sys.executable, "-m", "tests.docs.examples", *pages],
+        [sys.executable, "-W", "error::DeprecationWarning:__main__", "-m", "tests.docs.examples", *pages],
         cwd=tmp_path,
         env={
             **os.environ,

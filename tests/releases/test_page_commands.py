@@ -1,0 +1,98 @@
+"""The commands that each release's pages and `--help` show run unchanged, each in a folder of fitting files."""
+
+import json
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import click
+import pytest
+from benchmarks.workloads.__main__ import main as benchmark_workloads
+from click.testing import CliRunner
+
+from sardonyx.cli import codes, main
+from sardonyx.workloads import documents
+from tests.releases.pages import FIXTURES, ORDER, blocks, frozen, write_inputs
+
+COMMANDS = {
+    line.partition(" #")[0].strip(): page.parents[1].name
+    for page in sorted(FIXTURES.glob("*/pages/*.md"))
+    for line in re.findall(r"^ {4}(?:curl .*\| )?((?:sardonyx|python -m) .*)", page.read_text(), re.MULTILINE)
+}
+"""Each command, with the last release that shows it."""
+NEEDS_SERVER = re.compile(r"postgresql://|^sardonyx (route (?!demo)|serve|backup|restore)")
+"""These name the reader's servers: they are parsed here, and the tests of those servers run commands of their kind."""
+NEEDS_SPARK = re.compile(r"^sardonyx (run|demo)")
+LARGE = re.compile(r"workloads? make")
+
+
+@pytest.fixture(autouse=True)
+def inputs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_inputs()
+    Path("pipeline.yaml").write_text(blocks(frozen("3cc8c1a", "spark.md"), "yaml")[0])
+
+
+def split(line: str) -> tuple[click.Command, list[str]]:
+    words = shlex.split(re.split(r" [|<] ", line)[0])
+    return (benchmark_workloads, words[3:]) if words[0] == "python" else (main, words[1:])
+
+
+def call(line: str) -> click.testing.Result:
+    result = CliRunner().invoke(*split(line), input=ORDER, catch_exceptions=False)
+    assert result.exit_code == codes.FOUND, result.output
+    return result
+
+
+def test_commands_that_need_servers_or_minutes_are_accepted() -> None:
+    lines = [line for line in COMMANDS if any(kind.search(line) for kind in (NEEDS_SERVER, NEEDS_SPARK, LARGE))]
+    assert len(lines) > 30
+    for line in lines:
+        command, words = split(line)
+        while isinstance(command, click.Group):
+            command = command.commands[words.pop(0)]
+        with command.make_context(line, words, **main.context_settings) as context:
+            assert context.args == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        pytest.param(line, marks=[pytest.mark.soak] if LARGE.search(line) else [])
+        for line in COMMANDS
+        if not NEEDS_SERVER.search(line) and not NEEDS_SPARK.search(line)
+    ],
+)
+def test_command(line: str) -> None:
+    if "stock/documents" in line:
+        call("sardonyx workload make stock -o stock/ -d 20 -q 1000")
+    if store := re.search(r"\w+\.db", line):
+        call(f"sardonyx relational register {store[0]} -s rules.csv")
+    if "news/" in line:
+        Path("news").mkdir()
+        for number, document in enumerate(documents("nitf-2-5.dtd", count=200)):
+            Path(f"news/{number}.xml").write_bytes(document)
+    result = call(line)
+    assert COMMANDS[line] == "3cc8c1a" or "deprecated" not in result.output
+    if key := re.search(r"jq -r \.(subscription\w*)", line):
+        assert json.loads(result.stdout)[key[1]] == "bright"
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+@pytest.mark.parametrize("line", list(filter(NEEDS_SPARK.search, COMMANDS)))
+def test_command_on_spark(line: str) -> None:
+    """Streams run until Ctrl-C, which comes after their first batch."""
+    endless = "--trigger" in line or "--config" in line
+    command = [sys.executable, "-m", *shlex.split(line)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+        output = ""
+        for printed in process.stdout:
+            output += printed
+            if endless and printed.startswith("batch 0"):
+                process.send_signal(signal.SIGINT)
+    assert process.returncode == (codes.INTERRUPTED if endless else codes.FOUND), output
+    assert ("100 alerts" if "demo" in line else "1 document, 1 matched") in output

@@ -1,0 +1,94 @@
+"""The examples of each release's README and docs run unchanged.
+
+Commands are in `test_page_commands.py`, and what needs a server or Spark is beside its fixtures: see `ELSEWHERE`.
+"""
+
+import warnings
+from datetime import datetime, timedelta
+from pathlib import Path
+
+import pytest
+import yaml
+
+import sardonyx
+from sardonyx.profiles import Profile
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.service import ServiceSettings
+from tests.docs.examples import run
+from tests.releases.pages import FIXTURES, blocks, frozen, has_changed, label, write_inputs
+
+ELSEWHERE = {
+    "relational.md": "tests/sql/test_release_page.py",
+    "service.md": "tests/service/test_release_page.py",
+    "public-alerts.md": "tests/console/test_forms.py",
+    "routing.md": "here, and its Kafka client in tests/routing/test_kafka_sites.py",
+    "spark.md": "tests/spark/test_release_pages.py, as are all that import PySpark",
+}
+PAGES = [
+    page
+    for page in sorted(FIXTURES.glob("*/pages/*.md"))
+    if blocks(page, "(?:python|pycon|console)") and page.name not in ELSEWHERE and "pyspark" not in page.read_text()
+    if has_changed(page) or page.name == "workloads.md"  # today's does not run
+]
+
+SUPERSEDED = {
+    "Subscription(id='long-grb'": "Subscription(subscription_id='long-grb'",
+    "it must be between 1 and 65534": "it must be at least 1",
+}
+"""Output for people that both releases show, differently: f61aa92's holds, as docs/upgrading.md says."""
+
+
+@pytest.fixture(autouse=True)
+def empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "page", [pytest.param(page, marks=[pytest.mark.slow] * (page.stem == "workloads")) for page in PAGES], ids=label
+)
+def test_examples(page: Path) -> None:
+    """Warnings are errors, so examples of f61aa92 use nothing deprecated."""
+    text = page.read_text(encoding="utf-8")
+    # Docstrings count on the names of their module.
+    names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
+    names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError} if names else {}
+    if page.name == "spark-api.md":
+        names = vars(pytest.importorskip("sardonyx.spark.settings"))
+    if page.name == "workloads.md":
+        write_inputs()
+    if "3cc8c1a" in page.parts:
+        warnings.filterwarnings("ignore", ".* is deprecated; use ", DeprecationWarning)
+        names["open_broker"] = sardonyx.open_broker
+        for old, new in SUPERSEDED.items():
+            text = text.replace(old, new)
+        text = text.partition("```python\nfrom sardonyx.spark")[0]  # the end of README, which needs Spark
+        if page.name == "joins.md":  # it shows what two of its three calls print
+            text = text.replace('</ship>"))\n```', '</ship>"))  # ...\n```')
+    assert run(text, names) > 0
+
+
+def test_routing(monkeypatch: pytest.MonkeyPatch) -> None:
+    page = frozen("f61aa92", "routing.md")
+    monkeypatch.setenv("PARIS_PASSWORD", "secret")
+    assert SiteSettings(**yaml.safe_load(blocks(page, "yaml")[0])).cluster("paris")["sasl.password"] == "secret"
+    if has_changed(page):
+        assert run("".join(f"```pycon\n{block}```\n" for block in blocks(page, "pycon"))) == 6
+
+
+@pytest.mark.parametrize("name", ["service.md", "sources.md", "public-alerts.md"])
+def test_settings_of_the_service(name: str) -> None:
+    (text,) = blocks(frozen("f61aa92", name), "yaml")
+    Path("service.yaml").write_text(text)
+    assert ServiceSettings.read(Path("service.yaml")).streams.keys() == yaml.safe_load(text)["streams"].keys()
+
+
+def test_profile(tmp_path: Path) -> None:
+    page = frozen("f61aa92", "profiles.md")
+    Path("samples").mkdir()
+    Path("profile.yaml").write_text(blocks(page, "yaml")[0])
+    assert Profile.load(tmp_path).facts(blocks(page, "xml")[0].encode()).document_id == "7001"
+
+
+def test_subscriptions_file() -> None:
+    Path("old.yaml").write_text(blocks(frozen("3cc8c1a", "transformations.md"), "yaml")[0])
+    assert sorted(sardonyx.Broker.open("old.yaml")) == ["any-item", "cheap"]

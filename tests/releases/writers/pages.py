@@ -1,0 +1,27 @@
+"""Freezes the examples of a release's README and docs: `python -m tests.releases.writers.pages CHECKOUT COMMIT`."""
+
+import re
+import sys
+from pathlib import Path
+
+FIXTURES = Path(__file__).parents[1] / "fixtures"
+_COMMAND = r"^ {4}(?:curl [^\n]*\| )?(?:sardonyx|python -m benchmarks\.workloads) [^\n]*"
+_BLOCK = r"(?:`[\w./-]+`:\n\n)?^```\w+\n.*?^```$"
+
+
+def examples_of(page: Path) -> str:
+    """A page without its prose: blocks of code with the names of their files, and commands, all verbatim."""
+    text = page.read_text(encoding="utf-8")
+    if page.name == "xquery.md":  # its examples are in tables
+        return text
+    pattern = {"cli.md": _COMMAND, "api.md": r"^```pycon\n.*?^```$", "spark-api.md": r"^```pycon\n.*?^```$"}
+    found = re.findall(pattern.get(page.name, f"{_BLOCK}|{_COMMAND}"), text, re.DOTALL | re.MULTILINE)
+    return "\n".join(f"{example}\n" for example in found)
+
+
+if __name__ == "__main__":
+    checkout, folder = Path(sys.argv[1]), FIXTURES / sys.argv[2] / "pages"
+    folder.mkdir(parents=True, exist_ok=True)
+    for page in [checkout / "README.md", *checkout.glob("docs/*.md")]:
+        if examples := examples_of(page):
+            (folder / page.name).write_text(examples, encoding="utf-8")
