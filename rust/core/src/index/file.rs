@@ -4,21 +4,22 @@
 //!
 //! | part | content |
 //! |---|---|
-//! | header | `SDXINDEX`, format (u32), 4 bytes of the image, file length (u64), XXH3-128 of all bytes after the header |
+//! | header | `SDXINDEX`, format (u32), 4 bytes of the image, file length (u64), checksum of the file with a zeroed header (u128) |
 //! | image | the compiled filters, see [`image`](super::image) |
 //! | catalog | all subscriptions as text, padded to 8 bytes |
 //! | trailer | offset and length of the catalog, and the image's layout version (u64 each) |
 //!
-//! Formats 7 and 11 have the same header, but neither catalog nor trailer.
+//! Formats 7 and 11 have the same header, whose checksum is the XXH3-128 of what follows it, and no catalog or trailer.
 
 use super::bytes::{Malformed, Read, Reader};
 use super::error::IndexFormatError;
 use super::image::LAYOUT;
 use super::map::Mapped;
+use sardonyx_checksum::checksum;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use twox_hash::XxHash3_128;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// Version of envelope and catalog. A change to the compiled filters raises [`LAYOUT`] instead.
 pub const FORMAT: u32 = 12;
@@ -85,7 +86,9 @@ impl IndexFile {
     /// # Errors
     /// If it differs.
     pub fn verify(&self) -> Result<(), IndexFormatError> {
-        if XxHash3_128::oneshot(&self.bytes()[HEADER_BYTES..]) == self.content_hash() {
+        let content = &self.bytes()[HEADER_BYTES..];
+        let found = if self.format() <= 11 { xxh3_128(content) } else { checksum(&[&[0; HEADER_BYTES], content]) };
+        if found == self.content_hash() {
             return Ok(());
         }
         Err(self.damaged(Malformed("its checksum does not match its content")))
@@ -143,11 +146,7 @@ pub(super) fn seal(head: &mut [u8], sections: &[u8], catalog: &[u8]) -> (u128, V
     let offset = head.len() + sections.len();
     let mut tail = vec![0; catalog.len().next_multiple_of(8) - catalog.len()];
     tail.extend([offset as u64, catalog.len() as u64, LAYOUT].into_iter().flat_map(u64::to_le_bytes));
-    let mut hasher = XxHash3_128::new();
-    for part in [&head[HEADER_BYTES..], sections, catalog, &tail] {
-        hasher.write(part);
-    }
-    let hash = hasher.finish_128();
+    let hash = checksum(&[&[0; HEADER_BYTES], &head[HEADER_BYTES..], sections, catalog, &tail]);
     head[..8].copy_from_slice(MAGIC);
     head[8..12].copy_from_slice(&FORMAT.to_le_bytes());
     head[16..24].copy_from_slice(&((offset + catalog.len() + tail.len()) as u64).to_le_bytes());

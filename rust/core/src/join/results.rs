@@ -106,12 +106,19 @@ impl Results {
                 let roots: SmallVec<[NodeId; 4]> = document.children(document.root_element()).collect();
                 let nodes = found.nodes.iter().zip(blocks).map(|(node, block)| {
                     let block = usize::from(*block);
-                    let FoundDocument { root, text, .. } = &found.documents[block];
+                    let FoundDocument { root, text, .. } = found.documents.get(block)?;
                     // What is wrapped comes first in the element around it.
                     let wrapping = u32::from(text.as_ref().is_some_and(|text| text.is_wrapped));
-                    roots[block] + wrapping + (node - root)
+                    let node = (roots.get(block)? + wrapping).checked_add(node.checked_sub(*root)?)?;
+                    ((node as usize) < document.len()).then_some(node)
                 });
-                let nodes: Vec<NodeId> = nodes.collect();
+                // A restored state may lack the text, or be damaged if its format has no checksum.
+                let nodes = nodes.collect::<Option<Vec<NodeId>>>().ok_or_else(|| {
+                    TransformError::dynamic(
+                        "SDXJ0001",
+                        "the restored join state lacks a node of this result".to_owned(),
+                    )
+                })?;
                 constructed(module, document, &nodes, budget, payer)
             }
         }
