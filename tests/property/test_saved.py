@@ -24,6 +24,16 @@ def saved(tmp_path: Path) -> Path:
     return path
 
 
+def test_the_catalog_holds_the_same_filters(tmp_path: Path) -> None:
+    """Every filter that is printed into a file compiles to itself again."""
+    pick = RandomPick(SEED + 5)
+    index = engine.index([populations.query(pick).text() for _ in range(PROFILE.populations * 50)], NAMESPACES)
+    index.save(str(tmp_path / "index"))
+    again = _core.Index.load(str(tmp_path / "index"), recompile=True)
+    names = index.ids().to_pylist()
+    assert [again.get(name) for name in names] == [index.get(name) for name in names]
+
+
 def test_damaged_bytes(saved: Path) -> None:
     """Any changed byte is found by `verify`."""
     content = saved.read_bytes()
