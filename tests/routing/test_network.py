@@ -141,3 +141,16 @@ def test_text_in_another_encoding() -> None:
     network.register("b", Subscription("1", "/a = 'é'"))
     delivery = network.publish("a", Document("1", "<?xml version='1.0' encoding='latin-1'?><a>é</a>"))
     assert list(delivery.notifications) == ["b"]
+
+
+def test_whole_and_projected_documents_keep_their_order() -> None:
+    network = Network([("paris", "london"), ("london", "oslo")])
+    for site in ("london", "oslo"):
+        network.register(site, Subscription("state", "for $a in /alert return $a/state", language="xquery"))
+    sizes = [200, 0, 0, 200, 200, 0, 200]
+    alerts = [
+        Document(str(n), f"<alert><state/><text>{'storm ' * size}</text></alert>") for n, size in enumerate(sizes)
+    ]
+    heard = network.publish("paris", *alerts).notifications
+    for site in ("london", "oslo"):
+        assert [news.document_id for news in heard[site]] == list("0123456")

@@ -23,11 +23,13 @@ class Arrival(NamedTuple):
     document: Document
     """The document; its payload is bytes."""
     root: str | None = None
-    """The site where it was published; None: here."""
+    """The site on whose tree it travels; None: it was published here."""
     source: str | None = None
     """Who published it."""
     parts: str | None = None
     """The header of one that came in part, see `sardonyx.routing.parts`; None for whole ones."""
+    origin: str | None = None
+    """The site where it was published, if that is not `root`."""
 
 
 class Record(NamedTuple):
@@ -58,10 +60,10 @@ def arrivals(
 ) -> tuple[list[Arrival], list[Record]]:
     """The documents that records hold, and dead letters for what is wrong with some.
 
-    The headers `document-id`, `stream`, `timestamp` (ISO 8601), `source` and `root-site` say what they are called.
-    Without them the key is the id; without a key it is `site`, partition and offset. What was published here by nobody
-    who is among the `sources` of this site, although it names one, is refused. A timestamp that cannot be read is told
-    of, and the record's own time counts.
+    The headers `document-id`, `stream`, `timestamp` (ISO 8601) and `source` say what they are called; `root-site`,
+    `origin-site` and `parts` count on links only. Without headers the key is the id; without a key it is `site`,
+    partition and offset. What was published here by nobody who is among the `sources` of this site, although it names
+    one, is refused. A timestamp that cannot be read is told of, and the record's own time counts.
 
     >>> (one, other), refused = arrivals(
     ...     [Received(b"m1", b"<a/>", [("stream", b"alerts")], 0, 6), Received(None, b"<a/>", None, 0, 7)], "london", {}
@@ -77,9 +79,9 @@ def arrivals(
         name = said.get("document-id")
         if name is None:
             name = key.decode("utf-8", "backslashreplace") if key else f"{site}-{partition}-{offset}"
-        stream, source, root, parts = said.get("stream"), said.get("source"), None, None
+        stream, source, root, parts, origin = said.get("stream"), said.get("source"), None, None, None
         if neighbour is not None:
-            root, parts = said.get("root-site", neighbour), said.get("parts")
+            root, parts, origin = said.get("root-site", neighbour), said.get("parts"), said.get("origin-site")
         elif source is not None:
             reason = _refusal(source, stream, sources)
             if reason is not None:
@@ -92,7 +94,7 @@ def arrivals(
             if (text := said.get("timestamp")) is not None:
                 reason = f"its header timestamp is {text!r}; it must be ISO 8601, of the years 1 to 9999 in UTC"
                 refused.append(dead_letter(name, "timestamp", reason))
-        accepted.append(Arrival(Document(name, value, stream, happened), root, source, parts))
+        accepted.append(Arrival(Document(name, value, stream, happened), root, source, parts, origin))
     return accepted, refused
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Sequence
+from itertools import groupby
 from pathlib import Path
 
 import pyarrow as pa
@@ -181,15 +182,18 @@ class Router:
         return [set(sites) for sites in self.reasons(documents)]
 
     def route(self, arrivals: Sequence[Arrival]) -> list[Record]:
-        """The records that documents lead to.
+        """The records that documents lead to. Those of each link and subscription keep the order of `arrivals`.
 
         >>> paris = Router("paris", Sites([("paris", "london")]), Broker())
         >>> [(record.topic, record.key) for record in paris.route([Arrival(Document("1", b"<alert/>"))])]
         [('link.london', b'1')]
         """
-        if any(arrival.parts for arrival in arrivals):
-            whole = [arrival for arrival in arrivals if not arrival.parts]
-            return self.route(whole) + self._pass_on([arrival for arrival in arrivals if arrival.parts])
+        records: list[Record] = []
+        for in_part, run in groupby(arrivals, lambda arrival: bool(arrival.parts)):
+            records += (self._pass_on if in_part else self._route_whole)(list(run))
+        return records
+
+    def _route_whole(self, arrivals: Sequence[Arrival]) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
         routes = Routes(self._wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
@@ -206,7 +210,7 @@ class Router:
             key, payload, headers = document.document_id.encode(), document.payload, self._headers(arrival)
             assert isinstance(payload, bytes), "it has been matched"
             if is_matched:
-                records.append(Record("matched", key, payload, headers))
+                records.append(Record("matched", key, payload, _for_subscribers(headers)))
             if not (wanted_by or is_unread):
                 continue
             if root not in self.sites.neighbours:
@@ -267,16 +271,27 @@ class Router:
     def _headers(self, arrival: Arrival) -> Headers:
         document, root = arrival.document, arrival.root or self.site
         # The tree of a site with one link is that of its neighbour. Sites behind that one need not know it yet.
-        is_mine = self.sites.neighbours.get(root) == (self.site,)
+        tree = self.site if self.sites.neighbours.get(root) == (self.site,) else root
+        origin = arrival.origin or root
         headers = {
             "document-id": document.document_id,
             "stream": document.stream,
             "timestamp": document.timestamp and document.timestamp.isoformat(),
-            "root-site": self.site if is_mine else root,
+            "root-site": tree,
             "source": arrival.source,
             "parts": arrival.parts,
+            "origin-site": None if origin == tree else origin,
         }
         return [(name, text.encode()) for name, text in headers.items() if text]
+
+
+def _for_subscribers(headers: Headers) -> Headers:
+    """On a link `root-site` selects the tree; in `matched` it names the site where the document was published."""
+    named = dict(headers)
+    if "origin-site" not in named:
+        return headers
+    named["root-site"] = named.pop("origin-site")
+    return list(named.items())
 
 
 def _by_site(ids: Iterable[str]) -> dict[str, str]:
