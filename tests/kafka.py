@@ -19,18 +19,27 @@ import pyspark
 VERSION = "4.4.0"
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "sardonyx-tests"
 
+ACCOUNTS = [f"user{number}" for number in range(1000)]
+"""Users with the password `s3cret` and no ACLs. A client of the plaintext listener is the administrator."""
+
 PROPERTIES = """
 process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{port},FAR://127.0.0.1:{far},CONTROLLER://127.0.0.1:{controller}
-advertised.listeners=PLAINTEXT://127.0.0.1:{port},FAR://127.0.0.1:{line},CONTROLLER://127.0.0.1:{controller}
+listeners=PLAINTEXT://127.0.0.1:{port},FAR://127.0.0.1:{far},CONTROLLER://127.0.0.1:{controller},\
+USERS://127.0.0.1:{users}
+advertised.listeners=PLAINTEXT://127.0.0.1:{port},FAR://127.0.0.1:{line},CONTROLLER://127.0.0.1:{controller},\
+USERS://127.0.0.1:{users}
 inter.broker.listener.name=PLAINTEXT
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:SASL_PLAINTEXT
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:SASL_PLAINTEXT,USERS:SASL_PLAINTEXT
 listener.name.far.sasl.enabled.mechanisms=PLAIN
 listener.name.far.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
-    required user_far="s3cret";
+    required user_far="s3cret" {accounts};
+listener.name.users.sasl.enabled.mechanisms=PLAIN
+listener.name.users.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {accounts};
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS
 log.dirs={folder}/data
 auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
@@ -122,9 +131,10 @@ def running(folder: Path) -> Iterator[str]:
 @contextlib.contextmanager
 def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
     """The same, with a second way to it that a test can cut."""
-    ports = {name: free_port() for name in ("port", "controller", "far", "line")}
+    ports = {name: free_port() for name in ("port", "controller", "far", "line", "users")}
     properties = folder / "kafka.properties"
-    properties.write_text(PROPERTIES.format(folder=folder, **ports))
+    accounts = " ".join(f'user_{name}="s3cret"' for name in ACCOUNTS)
+    properties.write_text(PROPERTIES.format(folder=folder, accounts=accounts, **ports))
     options = [
         "-Xmx512m",
         "-XX:+UseSerialGC",
@@ -148,5 +158,5 @@ def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
             time.sleep(0.1)
         yield f"127.0.0.1:{ports['port']}", Line(ports["line"], ports["far"])
     finally:
-        server.terminate()
+        server.kill()  # its data is not used again, and flushing thousands of partitions is slow
         server.wait(30)

@@ -11,6 +11,7 @@ import pytest
 
 from tests import kafka
 from tests.routing import kafka_sites
+from tests.support.kafka_admin import Administrator, Bystander
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -21,10 +22,24 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, kafka.Line]]:
-    """`bootstrap.servers`, and a second way to the same Kafka that can be cut."""
+    """The administrator's `bootstrap.servers`, and a second way to the same Kafka that can be cut."""
     os.environ["FAR_PASSWORD"] = "s3cret"
     with kafka.running_far(tmp_path_factory.mktemp("kafka")) as found:
         yield found
+
+
+@pytest.fixture(scope="session")
+def bystander(cluster: tuple[str, kafka.Line]) -> Bystander:
+    return Bystander(Administrator(cluster[0]))
+
+
+@pytest.fixture(autouse=True)
+def bystander_is_unchanged(request: pytest.FixtureRequest) -> Iterator[None]:
+    """The Kafka is in use: no test may change the topic or the group of another application."""
+    other = request.getfixturevalue("bystander") if "cluster" in request.fixturenames else None
+    yield
+    if other is not None:
+        assert other.state() == other.initial
 
 
 @pytest.fixture(autouse=True)

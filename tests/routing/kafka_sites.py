@@ -1,4 +1,4 @@
-"""Sites for tests: several in one Kafka, each with topics of its own."""
+"""Sites for tests: several in one Kafka, each with topics of its own and exactly the documented ACLs."""
 
 from __future__ import annotations
 
@@ -8,9 +8,8 @@ import os
 import subprocess
 import sys
 import threading
-import time
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -21,23 +20,16 @@ from sardonyx.routing.kafka import SiteSettings, clients
 from sardonyx.routing.kafka.registrations import register
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
+from tests.support.kafka_acls import USUAL, documented_acls
+from tests.support.kafka_admin import Administrator, until
 
-PATIENCE_S = 240
-"""How long to wait for what has to happen; a loaded machine takes its time."""
+__all__ = ["FAST_JAVA", "STARTED", "Sites", "until"]
 
 FAST_JAVA = {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
 """A JVM that starts with half of the work, and would be slow later; the environment may say something else."""
 
 STARTED: list[subprocess.Popen[bytes]] = []
 """Processes that end with their test, also if it fails."""
-
-
-def until(holds: Callable[[], bool], what: str, patience_s: float = PATIENCE_S) -> None:
-    """Wait for something that has to happen."""
-    deadline = time.monotonic() + patience_s
-    while not holds():
-        assert time.monotonic() < deadline, f"not in {patience_s} s: {what}"
-        time.sleep(0.01)
 
 
 class Sites:
@@ -53,24 +45,29 @@ class Sites:
         make: str | None = None,
         most_queries: int | None = None,
         locations: Mapping[str, tuple[float, float]] | None = None,
+        purposes: Iterable[str] = USUAL,
+        only: Iterable[str] | None = None,
         **options: Any,
     ) -> None:
         """`ways` are the settings by which one site reaches another, `options` those of a site's own Kafka.
 
-        With `make` only those sites get their topics.
+        With `make` only those sites get their topics, with `only` only those are set up at all. `purposes` selects rows
+        of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters.
         """
         self.folder, self.servers = folder, servers
+        self.admin = Administrator(servers)
         self.prefix = f"t{uuid.uuid4().hex[:6]}-"
         links = list(links)
         names = sorted({name for link in links for name in link})
         self.settings: dict[str, SiteSettings] = {}
         self.files: dict[str, Path] = {}
-        for name in names:
+        for name in only or names:
+            home, guest = self.admin.new_user(), self.admin.new_user()
             clusters: dict[str, dict[str, Any]] = {
-                self.prefix + other: dict((ways or {}).get((name, other), {"bootstrap.servers": servers}))
+                self.prefix + other: {**(ways or {}).get((name, other), guest), "sasl.username": guest["sasl.username"]}
                 for other in names
             }
-            clusters[self.prefix + name] |= {"session.timeout.ms": 6000, **options}
+            clusters[self.prefix + name] = {**home, "session.timeout.ms": 6000, **options}
             given = {
                 "site": self.prefix + name,
                 "links": [[self.prefix + one, self.prefix + other] for one, other in links if one != other],
@@ -82,8 +79,12 @@ class Sites:
             self.files[name] = folder / f"{name}.yaml"
             self.files[name].write_text(yaml.safe_dump(given))
             self.settings[name] = SiteSettings.read(self.files[name])
+            self.admin.grant(
+                documented_acls(self.settings[name], home["sasl.username"], guest["sasl.username"], purposes)
+            )
             if make is None or name in make:
                 create_topics(self.settings[name], partitions)
+                self.admin.wait_for(self.settings[name].own_topics())
 
     def register(self, site: str, *subscriptions: tuple[str, str] | Subscription) -> None:
         given = [one if isinstance(one, Subscription) else Subscription(*one) for one in subscriptions]
@@ -106,19 +107,7 @@ class Sites:
 
     def records(self, site: str, topic: str) -> list[clients.Message]:
         """All that a reader of committed records finds now."""
-        reader = clients.reader({"bootstrap.servers": self.servers}, "test")
-        name = self.settings[site].topic(topic)
-        partitions = list(reader.list_topics(name, 30).topics[name].partitions)
-        reader.assign([clients.TopicPartition(name, number, 0) for number in partitions])
-        found, ended = [], 0
-        while ended < len(partitions):
-            for message in reader.consume(1000, 0.02):
-                if message.error() is None:
-                    found.append(message)
-                else:
-                    ended += 1
-        reader.close()
-        return found
+        return self.admin.read(self.settings[site].topic(topic))
 
     def heard(self, site: str) -> list[tuple[str, str]]:
         """Documents and subscriptions of the notifications at a site, sorted."""

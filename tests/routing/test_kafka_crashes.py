@@ -168,7 +168,7 @@ def test_a_worker_stops_while_its_kafka_is_away(cluster: tuple[str, kafka.Line],
     sites = Sites(tmp_path, cluster[0], [("a", "a")])
     sites.register("a", ("all", "/*"))
     file = yaml.safe_load(sites.files["a"].read_text())
-    file["clusters"] = {name: dict(line.settings) for name in file["clusters"]}
+    file["clusters"][file["site"]]["bootstrap.servers"] = line.settings["bootstrap.servers"]
     sites.files["a"].write_text(yaml.safe_dump(file))
     with line.open():
         process = sites.start("a")

@@ -16,6 +16,7 @@ from sardonyx.routing.hosts import Host
 from sardonyx.routing.kafka import clients, hosts, status
 from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.kafka_acls import USUAL
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +27,13 @@ PARIS, TROMSO = "48.9,2.4", "69.6,18.9"
 @pytest.fixture(scope="module")
 def sites(cluster: tuple[str, kafka.Line], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sites]:
     """Three in a row. The one in the middle wants orders, and the last one publishes."""
-    found = Sites(tmp_path_factory.mktemp("hosts"), cluster[0], [("a", "b"), ("b", "c")], locations=LOCATIONS)
+    found = Sites(
+        tmp_path_factory.mktemp("hosts"),
+        cluster[0],
+        [("a", "b"), ("b", "c")],
+        locations=LOCATIONS,
+        purposes=(*USUAL, "--near"),
+    )
     found.register("b", ("orders", "/order"))
     found.register("c", ("taken", "/x"))
     payloads = ["<order n='1'/>", "<order n='2'/>", "<order n='3'/>", "<alert/>", "<alert/>", "<broken>"]
@@ -61,7 +68,9 @@ def test_near_and_by_content(sites: Sites) -> None:
     said = subscribe(sites, "c", new, "--near", PARIS)
     assert "2 subscriptions registered at b" in said
     assert "1 subscription registered at a" in said
-    sites.publish("c", [Document("r", b"<rare/>")])
+    rare = Document("r", b"<rare/>")
+    until(lambda: bool(status.explain(sites.settings["c"], rare)), "the publishing site knows of the subscription")
+    sites.publish("c", [rare])
     until(lambda: ("r", "rare") in sites.heard("a"), "a notification at the host")
 
     # It stays there, whoever changes it in whichever way.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import os
+import secrets
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -143,7 +144,7 @@ def test_sources_are_known_everywhere_and_checked(sites: Sites, workers: dict[st
 
 
 def test_what_is_too_large_for_kafka_is_a_dead_letter(sites: Sites, workers: dict[str, Worker]) -> None:
-    many = "<order>" + "<item name='x'/>" * 55_000 + "</order>"
+    many = f"<order><item>{secrets.token_urlsafe(700_000)}</item></order>"  # random, so that compression is no help
     sites.register(
         "c", Subscription("double", "for $i in /order[@x] return <r>{$i/item}{$i/item}</r>", language="xquery")
     )
@@ -157,9 +158,10 @@ def test_what_is_too_large_for_kafka_is_a_dead_letter(sites: Sites, workers: dic
     assert (told()[0]["document_id"], told()[0]["subscription_id"]) == ("large", "double")
     assert "raise its max.message.bytes" in told()[0]["error"]["message"]
     # A dead letter names the document twice, which is too much for an id like this.
-    sites.publish("c", [Document("x" * 600_000, b"<order n='1'/>")])
+    endless = secrets.token_urlsafe(700_000)
+    sites.publish("c", [Document(endless, b"<order n='1'/>")])
     until(lambda: len(told()) > 1, "the dead letter of an endless id")
-    assert {one["document_id"] for one in told()[1:]} == {"x" * 1000}
+    assert {one["document_id"] for one in told()[1:]} == {endless[:1000]}
     unregister(sites.settings["c"], ["double"])
 
 
@@ -253,7 +255,7 @@ def test_records_that_were_deleted_unread_are_told_of(cluster: tuple[str, kafka.
         until(lambda: len(sites.heard("a")) == 1, "the first document")
     sites.publish("a", [Document(str(number), b"<a/>") for number in range(2, 9)])
     place = clients.TopicPartition(sites.settings["a"].topic("documents"), 0, 4)
-    deleter = clients.admin(sites.settings["a"].cluster())
+    deleter = sites.admin.client
     next(iter(deleter.delete_records([place]).values())).result(30)
     with sites.running():
         until(lambda: len(sites.heard("a")) == 5, "those that are left")
@@ -280,7 +282,7 @@ def test_sites_that_begin_one_after_the_other(
             sites.publish("b", [Document("2", b"<a/>")])
             until(lambda: len(sites.heard("a")) == 2, "a document over the new link")
             caplog.clear()
-            remover = clients.admin(sites.settings["b"].cluster())
+            remover = sites.admin.client
             link = sites.settings["b"].topic(f"link.{sites.settings['a'].site}")
             remover.delete_topics([link])[link].result(30)
             until(lambda: "trying again" in caplog.text, "a word on the link that is gone")
@@ -317,7 +319,7 @@ def test_a_record_that_kafka_refuses_waits_and_becomes_a_dead_letter(
         resource.add_incremental_config(
             ConfigEntry("max.message.bytes", "20000", incremental_operation=AlterConfigOpType.SET)
         )
-        changer = clients.admin(sites.settings["a"].cluster())
+        changer = sites.admin.client
         changer.incremental_alter_configs([resource])[resource].result(30)
         sites.publish("a", [Document("2", f"<a>{os.urandom(40_000).hex()}</a>".encode()), Document("3", b"<a/>")])
         until(lambda: workers["a"].lag["here"] > 0, "a word that documents wait")
@@ -350,7 +352,7 @@ def test_a_link_that_was_made_anew_is_read_from_its_beginning(
         sites.publish("a", [Document("1", b"<a/>"), Document("2", b"<a/>")])
         until(lambda: len(sites.heard("b")) == 2, "documents over the first link")
     link = sites.settings["a"].topic(f"link.{sites.settings['b'].site}")
-    remover = clients.admin(sites.settings["a"].cluster())
+    remover = sites.admin.client
     remover.delete_topics([link])[link].result(30)
     until(lambda: link in create_topics(sites.settings["a"]), "a new link")
     with sites.running("a") as workers:

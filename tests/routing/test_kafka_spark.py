@@ -121,3 +121,35 @@ def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: 
 @pytest.mark.timeout(3600)
 def test_killed_twenty_times(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     survives(cluster, tmp_path, [False, True] * 10)
+
+
+@pytest.mark.soak
+def test_retention_passes_the_checkpoint(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
+    """First while workers route the site, which loses nothing; then under the running stream, which is a loss."""
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    topic, on_spark = sites.settings["a"].topic("documents"), ("--spark", str(tmp_path / "state"))
+    sites.register("a", ("all", "/*"), Subscription("shipped", JOIN, language="xscl"))
+
+    def routed(name: str, payload: str) -> None:
+        sites.admin.send(topic, [(name, payload)])
+        until(lambda: name in sites.matched("a"), name, 600)
+
+    process = sites.start("a", *on_spark)
+    routed("1", "<order><sku>1</sku></order>")
+    os.killpg(process.pid, signal.SIGKILL)
+    with sites.running():
+        routed("2", "<a/>")
+        sites.admin.expire(topic)
+        routed("3", "<order><sku>1</sku></order>")
+    process = sites.start("a", *on_spark)
+    routed("4", f"<ship><sku>1</sku>{'<compressible/>' * 100_000}</ship>")
+    assert sorted(one["documents"] for one in sites.read("a") if one["documents"]) == [["1", "4"], ["3", "4"]]
+    assert "deleted before they were read" not in (tmp_path / "errors").read_text()
+
+    os.killpg(process.pid, signal.SIGSTOP)
+    sites.admin.send(topic, [("lost", "<a/>")] * 3)
+    sites.admin.expire(topic)
+    os.killpg(process.pid, signal.SIGCONT)
+    routed("5", "<a/>")
+    assert sites.matched("a") == list("12345")
+    assert "up to 3 records were deleted before they were read" in (tmp_path / "errors").read_text()

@@ -8,7 +8,7 @@ import signal
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -34,8 +34,8 @@ _END_SECONDS = 10.0
 def route() -> None:
     """Exchange documents between sites, each with its own Kafka, by what their subscribers want.
 
-    SITE is a YAML file that describes one site; docs/routing.md has an example. Needs the extra:
-    pip install 'sardonyx[kafka]'.
+    SITE is a YAML file that describes one site; docs/routing.md has an example. Needs the extra "kafka": see
+    docs/install.md.
 
     \b
     Examples:
@@ -69,6 +69,7 @@ def run(file: Path, metrics: int | None, checkpoint: Path | None, trigger: float
     """
     logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
     logging.getLogger("sardonyx").setLevel(logging.INFO)
+    _raise_open_file_limit()
     with opened(file) as settings:
         runner: Any
         failures: AbstractContextManager[None] = nullcontext()
@@ -92,6 +93,15 @@ def run(file: Path, metrics: int | None, checkpoint: Path | None, trigger: float
         finally:
             if stop_metrics is not None:
                 stop_metrics()
+
+
+def _raise_open_file_limit() -> None:
+    """The clients of each neighbour take dozens of file descriptors, and the usual soft limit is 1,024."""
+    with suppress(ImportError, ValueError, OSError):
+        import resource
+
+        _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def _run_until_stopped(runner: Any) -> None:
@@ -185,9 +195,9 @@ def sources(file: Path, as_json: bool) -> None:
 @click.option("--replicas", type=click.IntRange(1), help="With --create.  [default: Kafka's]")
 @click.pass_context
 def topics(context: click.Context, file: Path, create: bool, partitions: int, replicas: int | None) -> None:
-    """List the topics that a site needs, and say which are missing.
+    """List the topics that a site needs with their settings, and say which are missing.
 
-    The exit code is 1 if any is missing.
+    The exit code is 1 if any is missing. Existing topics are never changed; "route check" checks their settings.
 
     \b
     Examples:
@@ -196,14 +206,16 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
     """
     with opened(file) as settings:
         from sardonyx.routing.kafka.clients import missing_topics
-        from sardonyx.routing.kafka.topics import create_topics
+        from sardonyx.routing.kafka.topics import create_topics, requirements
 
         # Kafka may list new topics a moment later only.
         made = create_topics(settings, partitions, replicas or -1) if create else []
         missing = [] if create else missing_topics(settings.cluster(), settings.own_topics())
-        table = Table("topic", "", "holds")
+        table, needs = Table("topic", "", "holds", "needs"), requirements(settings)
         for topic, about in settings.own_topics().items():
-            table.add_row(topic, "made" if topic in made else "missing" if topic in missing else "", about)
+            table.add_row(
+                topic, "made" if topic in made else "missing" if topic in missing else "", about, needs.get(topic, "")
+            )
     common.console().print(table)
     context.exit(codes.NOTHING if missing else codes.FOUND)
 
@@ -224,6 +236,8 @@ def check(context: click.Context, file: Path) -> None:
         from sardonyx.routing.kafka import status
 
         problems = list(status.check(settings))
+        if not problems and not status.has_workers(settings):
+            common.warn(f"no worker of {settings.site} is running. Unless the site runs on Spark, nothing is routed")
     for problem in problems:
         click.echo(problem)
     if not problems:
@@ -264,7 +278,7 @@ def status(file: Path, as_json: bool) -> None:
             "not reached" if link.waiting_here is None else f"{link.waiting_here:,}",
             f"{link.forwarded:,}",
             "" if link.share is None else f"{link.share:.1%}",
-            f"{link.waiting_there:,}",
+            "unknown" if link.waiting_there is None else f"{link.waiting_there:,}",
             _agreed(link.generation_here, link.generation_announced, "unknown: gets everything"),
             _agreed(link.generation_there, found.generation, "unknown there: sends everything"),
         )

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+import pickle
+import tempfile
 import uuid
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from pyspark.sql import DataFrame
 
 from sardonyx.durable import read_json, write_json
+from sardonyx.locations import local_path
 
 __all__ = ["KafkaWriter", "checkpoint_id"]
 
@@ -20,39 +23,77 @@ class KafkaWriter:
 
     The number of the batch is committed in the same transaction, as the offset of a consumer group that has the name of
     the checkpoint. So a batch that Spark repeats is recognised, also days later (`offsets.retention.minutes`). Readers
-    need `isolation.level=read_committed`. All rows pass the driver. Needs `pip install 'sardonyx[kafka]'`.
+    need `isolation.level=read_committed`. A batch is first computed into a temporary file on the driver; sending it
+    must take less than `transaction.timeout.ms` (30 s unless set). Not thread-safe. Needs the extra `kafka`.
 
         writer = KafkaWriter("state", "alerts", {"bootstrap.servers": "localhost:9092"})
         writer.write(rows, batch_id)   # columns key and value, as for Spark's sink
     """
 
     def __init__(self, checkpoint: str | os.PathLike[str], topic: str, settings: Mapping[str, Any]) -> None:
-        """`checkpoint` is the stream's, a local or mounted folder; `settings` are those of librdkafka."""
+        """`checkpoint` is the stream's, a local or mounted folder; `settings` are those of librdkafka.
+
+        Raises `SettingsError` for a URI, and `confluent_kafka.KafkaException`.
+        """
         # Its package is an extra.
         from sardonyx.routing.kafka import clients
 
         self._topic = topic
-        name = f"sardonyx-{checkpoint_id(Path(checkpoint))}"
-        self._group = clients.consumer(settings, name)
+        self._settings = {"allow.auto.create.topics": True, **settings}
+        self._name = f"sardonyx-{checkpoint_id(local_path(checkpoint, 'the checkpoint of KafkaWriter'))}"
+        self._group = clients.consumer(settings, self._name)
         # What a former process left open is undone.
-        self._producer = clients.producer(settings, name)
+        self._producer: clients.Producer | None = clients.producer(self._settings, self._name)
 
     def write(self, rows: DataFrame, batch_id: int) -> None:
         """Write rows with the columns `key` and `value`, unless this batch is in Kafka already.
 
         Raises `confluent_kafka.KafkaException`; then nothing of the batch is visible, and it can be written again.
+        Logs a warning when it skips a batch older than the last one, which Spark repeats only after losing its
+        checkpoint.
         """
         from sardonyx.routing.kafka import clients
-        from sardonyx.routing.kafka.clients import TopicPartition
+        from sardonyx.routing.kafka.outbox import committed
 
-        (done,) = self._group.committed([TopicPartition(self._topic, 0)], clients.WAIT_S)
-        if done.offset > batch_id:
+        if self._producer is None:
+            self._producer = clients.producer(self._settings, self._name)
+        written = committed(self._group, self._topic, [0])[0].offset
+        if written > batch_id + 1:
+            clients.LOG.warning(
+                "%s: batch %s is skipped, because this checkpoint has written up to batch %s. If the stream has "
+                "started over, give it a new checkpoint folder", self._topic, batch_id, written - 1,
+            )  # fmt: skip
+        if written > batch_id:
             return
-        place = TopicPartition(self._topic, 0, batch_id + 1)
-        with clients.transaction(self._producer):
-            for key, value in rows.select("key", "value").toLocalIterator(prefetchPartitions=True):
-                clients.send(self._producer, self._topic, value, key)
-            clients.commit_with(self._producer, self._group, [place])
+        with tempfile.TemporaryFile() as spool:
+            count = 0
+            for row in rows.select("key", "value").toLocalIterator(prefetchPartitions=True):
+                pickle.dump(tuple(row), spool)
+                count += 1
+            spool.seek(0)
+            self._send((pickle.load(spool) for _ in range(count)), batch_id)  # noqa: S301  written just above
+
+    def _send(self, rows: Iterable[tuple[Any, Any]], batch_id: int) -> None:
+        from sardonyx.routing.kafka import clients
+        from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
+
+        producer, self._producer = self._producer, None  # it may be unusable after a failure
+        assert producer is not None
+        try:
+            with clients.transaction(producer):
+                for key, value in rows:
+                    clients.send(producer, self._topic, value, key)
+                clients.commit_with(producer, self._group, [TopicPartition(self._topic, 0, batch_id + 1)])
+        except KafkaException as failure:
+            error = failure.args[0]
+            if error.code() not in (KafkaError._FENCED, KafkaError._FATAL, KafkaError.INVALID_PRODUCER_EPOCH):
+                raise
+            text = (
+                f"{error.str()}. Either sending batch {batch_id} took longer than transaction.timeout.ms, which the "
+                "settings of KafkaWriter can raise, or another writer uses the same checkpoint"
+            )
+            raise KafkaException(KafkaError(error.code(), text, fatal=error.fatal())) from failure
+        self._producer = producer
 
 
 def checkpoint_id(checkpoint: Path) -> str:

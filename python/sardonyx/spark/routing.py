@@ -6,11 +6,12 @@ crash is recognised by what was read, a lost checkpoint loses and doubles nothin
 
 from __future__ import annotations
 
-import json
 import pickle
 import threading
+import time
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,16 +20,18 @@ import pyspark
 from py4j.protocol import Py4JError
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame
-from pyspark.sql import functions as sf
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import clean, pin, publish_generation, unpin
+from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.routing import Record, Router
 from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.outbox import Outbox, committed
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.status import has_workers
@@ -38,7 +41,8 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.spark.join_state import oldest_batch
 from sardonyx.spark.joining import BatchJoins, only_of_joins
 from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.kafka_options import java_options
+from sardonyx.spark.route_checkpoint import SiteCheckpoint
+from sardonyx.spark.route_sources import Input, find_inputs, read_stream
 from sardonyx.spark.route_task import DOCUMENT_COLUMNS, ROUTED, RouteTask
 from sardonyx.spark.session import local_session
 from sardonyx.spark.shipping import ShippedIndex
@@ -74,11 +78,16 @@ class SparkRunner:
     """Runs a site on Spark, joins included; `run` returns when `stop` is called, or raises what cannot be mended."""
 
     def __init__(self, settings: SiteSettings, checkpoint: Path, trigger_s: float = 1.0) -> None:
-        """`checkpoint` is a local or mounted folder, `trigger_s` the time between batches in seconds."""
+        """`checkpoint` is a local or mounted folder, `trigger_s` the time between batches in seconds.
+
+        Raises `SettingsError` for a URI, and for the folder of another site or stream.
+        """
         self.settings = settings
         self.progress = Progress()
         """What was committed, since the site exists."""
-        self._home = checkpoint.absolute()
+        self._home = local_path(checkpoint, "the checkpoint of a site").absolute()
+        self._checkpoint = SiteCheckpoint(self._home, settings)
+        self._catalog = Catalog(settings)
         self._trigger_s = trigger_s
         self._stop = threading.Event()
         self._spark = local_session(settings=CONNECTOR)
@@ -89,11 +98,13 @@ class SparkRunner:
         self._control = Control(settings, self._router, self._population)
         self._indexes: dict[str, tuple[int, ShippedIndex]] = {}
         self._joins = BatchJoins(self._home / "population", self._home, broker.joins, settings.limits)
-        self._offsets: dict[int, int] = {}
-        self._tasks = 0
-        """How many tasks a batch has: one for each partition that is read."""
-        self._names: dict[str, str] = {}
-        """By neighbour how `Progress.positions` names its link."""
+        self._inputs: list[Input] = []
+        self._offsets: dict[str, dict[int, int]] = {}
+        """By site and partition the next offset to route, as in `RouteTask.positions`."""
+        self._handling = threading.Lock()
+        """Held during a batch: stopping a query does not interrupt its Python callback."""
+        self._failure: SettingsError | KafkaException | None = None
+        """Why a batch failed; Spark would bury it in its query plan."""
 
     @property
     def lag(self) -> Mapping[str, int]:
@@ -111,22 +122,16 @@ class SparkRunner:
         self._stop.set()
 
     def run(self) -> None:
-        """Route documents until `stop` is called."""
+        """Route documents until `stop` is called. Raises `SettingsError`, `KafkaException` and Spark's errors."""
         require_topics(self.settings)
-        cluster, group = self.settings.cluster(), self.settings.group
-        self._reader = clients.consumer(cluster, group)
-        self._outbox = Outbox(self.settings, [f"{group}-spark"])
+        self._wait_until_alone()
+        self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
         try:
             self._control.leads = True
             self._control.start()
-            self._resume()
-            writer = self._documents().writeStream.foreachBatch(self._handle)
-            writer = writer.option("checkpointLocation", f"file:{self._home}")
-            self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
-            clients.LOG.info("%s: routing documents on Spark", self.settings.site)
-            while not self._stop.is_set() and not self._query.awaitTermination(POLL_S):
-                self._control.check()
-            self._query.stop()
+            while not self._stop.is_set():
+                if (reason := self._stream()) is not None:
+                    clients.LOG.warning("%s: %s; restarting from the committed offsets", self.settings.site, reason)
         except (Py4JError, PySparkException, OSError):
             # Whoever stops this may stop Spark at the same time; what is not committed is routed next time.
             if not self._stop.is_set():
@@ -135,52 +140,88 @@ class SparkRunner:
             self._control.close()
             self._reader.close()
 
-    def _resume(self) -> None:
-        """Find out what was committed, by Spark or by workers."""
-        tokens, documents = self.settings.topic("links"), self.settings.topic("documents")
-        count = {
-            topic: len(self._reader.list_topics(topic, clients.WAIT_S).topics[topic].partitions)
-            for topic in (tokens, documents)
-        }
-        parts = committed(self._reader, tokens, range(count[tokens]))
-        self._others = Progress.total(Progress.read(place.metadata) for number, place in parts.items() if number)
-        self._own = Progress.read(parts[0].metadata)
-        self.progress = Progress.total([self._own, self._others])
-        found = committed(self._reader, documents, range(count[documents]))
-        self._offsets = {number: max(place.offset, 0) for number, place in found.items()}
+    def _stream(self) -> str | None:
+        """Run one streaming query; returns the reason if another one has to follow."""
+        self._connect()
+        watches = [TopicWatch(self._catalog, self.settings.own_topics())]
+        watches += [TopicWatch(self._catalog, [one.topic], one.neighbour) for one in self._inputs[1:]]
+        first_batch, starts = self._resume()
+        folder = self._checkpoint.begin(first_batch, {one.name: offsets for one, offsets in starts.items()})
+        ended = threading.Event()
+        writer = read_stream(self._spark, self.settings, starts, AT_ONCE).writeStream
+        writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended))
+        writer = writer.option("checkpointLocation", f"file:{folder}")
+        self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
+        clients.LOG.info("%s: routing documents on Spark", self.settings.site)
+        try:
+            while not self._stop.is_set() and not self._query.awaitTermination(POLL_S):
+                self._control.check()
+                if topics := [topic for watch in watches for topic in watch.recreated()]:
+                    return f"the topic {', '.join(topics)} was deleted and re-created"
+        except PySparkException:
+            if self._stop.is_set() or (reason := self._recoverable()) is None:
+                raise
+            return reason
+        finally:
+            ended.set()
+            self._query.stop()
+            with self._handling:
+                self._failure = None
+        self.stop()  # also if the owner of the session has stopped the query
+        return None
 
-    def _documents(self) -> DataFrame:
-        """What publishers and neighbours send, with the site that it came from."""
-        parts = []
-        for site in (None, *self.settings.neighbours):
-            topic = self.settings.topic("documents" if site is None else f"link.{self.settings.site}", site)
-            read: Mapping[int, int] = self._offsets
-            if site is not None:
-                self._names[site] = f"{site} {clients.topic_id(self.settings.cluster(site), topic)}"
-                read = clients.positions_of(self._names[site], self.progress.positions)
-            reader = clients.consumer(self.settings.cluster(site), self.settings.link_group())
-            try:
-                partitions = reader.list_topics(topic, clients.WAIT_S).topics[topic].partitions
-                places = clients.resume(reader, topic, {number: read.get(number) for number in partitions})
-                if site is None:  # of a topic that was made anew, the former positions would leave documents out
-                    self._offsets = {place.partition: place.offset for place in places}
-                self._tasks += len(partitions)
-            finally:
-                reader.close()
-            options = {
-                **java_options(self.settings.cluster(site)),
-                "kafka.isolation.level": "read_committed",
-                "subscribe": topic,
-                "includeHeaders": "true",
-                "startingOffsets": json.dumps({topic: {str(place.partition): place.offset for place in places}}),
-                "maxOffsetsPerTrigger": str(AT_ONCE),
-            }
-            frame = self._spark.readStream.format("kafka").options(**options).load()
-            parts.append(frame.withColumn("site", sf.lit(site).cast("string")))
-        whole = parts[0]
-        for part in parts[1:]:
-            whole = whole.union(part)
-        return whole
+    def _connect(self) -> None:
+        """Abort what a former runner left open, and load what was committed, by Spark or by workers."""
+        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"])
+        self._ledger = Ledger(self.settings, self._reader)
+        self.progress = self._ledger.total()
+        self._inputs = find_inputs(self.settings, self._catalog)
+
+    def _position(self) -> tuple[int, dict[str, dict[int, int]]]:
+        topics = {one.name: one.topic for one in self._inputs}
+        return self._checkpoint.position(topics, self.progress.batches)
+
+    def _resume(self) -> tuple[int, dict[Input, dict[int, int]]]:
+        """Set where routing continues; returns the next batch number, and the offsets that Spark reads from."""
+        first_batch, checkpointed = self._position()
+
+        def start(one: Input) -> dict[int, int]:
+            if one.neighbour is None:
+                routed = document_offsets(committed(self._reader, one.topic, range(one.partitions)), one.topic_id)
+            else:
+                routed = dict(clients.positions_of(one.name, self.progress.positions))
+            read = checkpointed.get(one.name, {})
+            if self._checkpoint.has_topic_ids:  # Spark has also passed the transaction markers after the last record
+                routed |= {number: max(offset, routed.get(number, 0)) for number, offset in read.items()}
+            routed = self._offsets[one.site] = one.resume(self.settings, routed)
+            if not self._has_joins():
+                return dict(routed)
+            # Joins catch up on what workers have routed meanwhile.
+            oldest = one.resume(self.settings, {})
+            if any(read.get(number, offset) < offset for number, offset in oldest.items()):
+                clients.LOG.warning("%s: joins miss the records that were deleted since Spark last ran", one.topic)
+            return {number: max(oldest[number], min(read.get(number, end), end)) for number, end in routed.items()}
+
+        return first_batch, dict(zip(self._inputs, clients.concurrently(start, self._inputs), strict=True))
+
+    def _recoverable(self) -> str | None:
+        """Why the query failed, if a new one can go on. Raises the error of a batch that is not such a case."""
+        failure = self._failure
+        if isinstance(failure, KafkaException) and not failure.args[0].fatal():
+            return str(failure.args[0].str())
+        if failure is not None:
+            raise failure
+        _, read = self._position()
+        for before, now in zip(self._inputs, find_inputs(self.settings, self._catalog), strict=True):
+            if before.topic_id != now.topic_id:
+                return f"the topic {now.topic} was deleted and re-created"
+            oldest = now.resume(self.settings, {})
+            if any(offset < oldest[number] for number, offset in read.get(now.name, {}).items()):
+                return f"retention has overtaken Spark in {now.topic}"
+        return None
+
+    def _has_joins(self) -> bool:
+        return bool(self._control.joins) or oldest_batch(self._home) is not None
 
     def _shipped(self, name: str, broker: Broker) -> ShippedIndex:
         """The saved index of a broker as it is now; made anew only if something has changed."""
@@ -192,9 +233,26 @@ class SparkRunner:
             clean(self._home / name)
         return known[1]
 
+    def _on_batch(self, first_batch: int, ended: threading.Event, batch: DataFrame, number: int) -> None:
+        with self._handling:
+            if ended.is_set():
+                raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
+            try:
+                self._handle(batch, first_batch + number)
+            except (SettingsError, KafkaException) as error:
+                self._failure = error
+                raise
+
+    def _confirm_inputs(self) -> None:
+        """Raise `KafkaException` unless what was just read is from the topics that the offsets belong to."""
+        asked = {one: self._catalog.request([one.topic], one.neighbour)[one.topic] for one in self._inputs}
+        for one, found in asked.items():
+            if str(found.result().topic_id) != one.topic_id:
+                raise recreated_error([one.topic])
+
     def _handle(self, batch: DataFrame, batch_id: int) -> None:
         """Route a batch and commit all that comes of it, unless that was done before."""
-        has_joins = bool(self._control.joins) or oldest_batch(self._home) is not None
+        has_joins = self._has_joins()
         if has_joins:
             batch = batch.persist()
         try:
@@ -202,6 +260,7 @@ class SparkRunner:
             while not is_whole:
                 task = self._task()
                 routed = batch.mapInArrow(task.records, ROUTED).toArrow()["routed"]
+                self._confirm_inputs()
                 is_whole = routed.null_count == 0
                 joined = self._joined(batch, batch_id, task) if has_joins and is_whole else []
                 self._commit(routed.drop_null(), joined, batch_id if is_whole else None)
@@ -216,17 +275,14 @@ class SparkRunner:
             here=self._shipped("here", self._router.broker).reference(),
             wanted=self._shipped("wanted", self._router.wanted).reference(),
             limits=self.settings.limits,
-            room=max(1, AT_ONCE_BYTES // self._tasks),
+            room=max(1, AT_ONCE_BYTES // sum(one.partitions for one in self._inputs)),
             sources=dict(self._control.sources),
             needs=dict(self._router.needs),
-            positions={
-                "here": dict(self._offsets),
-                **{site: self.progress.positions.get(name, {}) for site, name in self._names.items()},
-            },
+            positions={site: dict(offsets) for site, offsets in self._offsets.items()},
         )
 
     def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask) -> list[Record]:
-        """What joins say of a batch: nothing if that was committed before."""
+        """What joins say of a batch."""
         self._shipped("population", self._population)
         generation = pin(self._home / "population", self._home, batch_id)
         index = self._indexes["population"][1]
@@ -237,8 +293,6 @@ class SparkRunner:
         rows = only_of_joins(self._joins.joined(documents, batch_id, index, columns)).toArrow().to_pylist()
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)
-        if self._own.batches.get(checkpoint_id(self._home), -1) >= batch_id:
-            return []
         return [_record(row) for row in rows]
 
     def _commit(self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None) -> None:
@@ -247,36 +301,41 @@ class SparkRunner:
             return
         counts: Counter[str] = Counter()
         read: dict[str, dict[int, int]] = {}
-        here: dict[int, int] = {}
-        own = self._own
-
-        def records() -> Iterator[Record]:
-            for row in routed:
-                made, reached = pickle.loads(row.as_buffer())  # noqa: S301  this site's own tasks made it
-                for (site, partition), (offset, number) in reached.items():
-                    counts[f"from {site}"] += number
-                    read.setdefault(site, {})[partition] = offset
-                yield from map(Record._make, made)
-            yield from joined
+        records: list[Record] = []
+        for row in routed:
+            made, reached = pickle.loads(row.as_buffer())  # noqa: S301  this site's own tasks made it
+            for (site, partition), (offset, number) in reached.items():
+                counts[f"from {site}"] += number
+                read.setdefault(site, {})[partition] = offset
+            records += map(Record._make, made)
+        documents, *links = self._inputs
+        positions = {one.name: read[one.site] for one in links if one.site in read}
+        batches = {} if batch_id is None else {checkpoint_id(self._home): batch_id}
 
         def places(written: Counter[str]) -> list[TopicPartition]:
-            nonlocal own
-            here.update(read.pop("here", {}))
-            own = self._own.moved({self._names[site]: offsets for site, offsets in read.items()}, counts + written)
-            if batch_id is not None:
-                own.batches = {checkpoint_id(self._home): batch_id}
-            topic = self.settings.topic("documents")
-            offsets = [TopicPartition(topic, number, offset) for number, offset in here.items()]
-            return [*offsets, TopicPartition(self.settings.topic("links"), 0, 0, own.said())]
+            here = read.get(documents.site, {}).items()
+            offsets = [TopicPartition(documents.topic, number, offset, documents.topic_id) for number, offset in here]
+            step = Progress(positions, counts + written, batches)
+            return [*offsets, self._ledger.stage(0, step, self._outbox.snapshot)]
 
         try:
-            self._outbox.commit(records(), self._reader, places, self._check_alone)
+            self._outbox.commit(records + joined, self._reader, places, self._check_alone)
         except KafkaException as error:
             if error.args[0].code() in _STRANGERS:
                 raise self._not_alone() from error
             raise
-        self._own, self.progress = own, Progress.total([own, self._others])
-        self._offsets |= here
+        self._ledger.accept()
+        self.progress = self._ledger.total()
+        for site, offsets in read.items():
+            self._offsets.setdefault(site, {}).update(offsets)
+
+    def _wait_until_alone(self) -> None:
+        """Refuse to start beside workers, before fencing their producer. Dead ones leave when their session ends."""
+        session_s = int(self.settings.cluster().get("session.timeout.ms", clients.SESSION_TIMEOUT_MS)) / 1000
+        deadline = time.monotonic() + session_s + 1
+        while has_workers(self.settings):
+            if time.monotonic() > deadline or self._stop.wait(1):
+                raise self._not_alone()
 
     def _check_alone(self) -> None:
         """Raise `SettingsError` if workers route the same documents.

@@ -6,14 +6,25 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from typing import Any
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from typing import Any, TypeVar
 
-from sardonyx.errors import MissingExtraError
+from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.routing.records import Received
 
 try:
-    from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicCollection, TopicPartition
+    from confluent_kafka import (
+        OFFSET_BEGINNING,
+        Consumer,
+        ConsumerGroupTopicPartitions,
+        KafkaError,
+        KafkaException,
+        Message,
+        Producer,
+        TopicCollection,
+        TopicPartition,
+    )
     from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
 except ModuleNotFoundError as error:
     raise MissingExtraError(
@@ -21,20 +32,28 @@ except ModuleNotFoundError as error:
     ) from error
 
 __all__ = [
+    "COMPRESSION",
+    "DENIED",
     "LOG",
+    "OFFSET_BEGINNING",
     "WAIT_S",
     "Consumer",
     "KafkaError",
     "KafkaException",
     "Message",
     "Producer",
+    "TopicCollection",
     "TopicPartition",
     "admin",
     "commit_with",
+    "concurrently",
     "consumer",
+    "group_members",
+    "group_offsets",
     "insist",
     "is_end",
     "missing_topics",
+    "partitions",
     "place_of",
     "positions_of",
     "producer",
@@ -46,6 +65,7 @@ __all__ = [
     "send",
     "size_limits",
     "tell_if_silent",
+    "topic_configs",
     "topic_id",
     "transaction",
     "unique_id",
@@ -84,8 +104,20 @@ WAIT_S = 30.0
 SOON_S = 3.0
 """How long a Kafka may be silent before people hear of it."""
 
+SESSION_TIMEOUT_MS = 10_000
+"""The default `session.timeout.ms`: how long a dead worker keeps its partitions."""
+
 SIZE_LIMIT = 1_000_000
 """What a record may have in bytes if nobody says otherwise."""
+
+COMPRESSION: Mapping[str, Any] = {"compression.type": "zstd", "compression.level": 1}
+"""The default of producers. zstd's usual level takes 50 % more CPU time and saves 3 % of the bytes."""
+
+DENIED = (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED)
+"""The errors for a missing ACL on a group or topic."""
+
+_Item = TypeVar("_Item")
+_Result = TypeVar("_Result")
 
 _NO_ANSWER = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TIMED_OUT)
 
@@ -97,7 +129,8 @@ _PRODUCERS_ONLY = ("acks", "batch.", "compression.", "delivery.", "linger.", "me
 
 def _for(cluster: Mapping[str, Any], others: tuple[str, ...]) -> dict[str, Any]:
     """The settings without those that are for another kind of client, of which librdkafka would warn."""
-    return {name: value for name, value in cluster.items() if not name.startswith(others)}
+    # A `transactional.id` in copied settings belongs to another application.
+    return {name: value for name, value in cluster.items() if not name.startswith((*others, "transactional.id"))}
 
 
 def _dotted(own: Mapping[str, Any]) -> dict[str, Any]:
@@ -105,9 +138,17 @@ def _dotted(own: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def consumer(cluster: Mapping[str, Any], group: str, **own: Any) -> Consumer:
-    """A consumer that sees committed records only and commits nothing by itself."""
+    """A consumer that sees committed records only and commits nothing by itself.
+
+    Raises `SettingsError` for a group protocol other than `classic`.
+    """
+    if cluster.get("group.protocol", "classic") != "classic":
+        raise SettingsError(
+            f"group.protocol={cluster['group.protocol']} is not supported, because workers need eager rebalancing: "
+            "remove the setting"
+        )
     defaults = {
-        "session.timeout.ms": 10_000,
+        "session.timeout.ms": SESSION_TIMEOUT_MS,
         "heartbeat.interval.ms": 2_000,
         "auto.offset.reset": "error",
         # All that has arrived may be taken at once.
@@ -116,6 +157,7 @@ def consumer(cluster: Mapping[str, Any], group: str, **own: Any) -> Consumer:
     needed = {
         "group.id": group,
         "enable.auto.commit": False,
+        "allow.auto.create.topics": False,
         "isolation.level": "read_committed",
         # With this one a worker is told of all its partitions at once.
         "partition.assignment.strategy": "range",
@@ -132,9 +174,9 @@ def reader(cluster: Mapping[str, Any], group: str) -> Consumer:
 def producer(cluster: Mapping[str, Any], transactional_id: str, **own: Any) -> Producer:
     """A producer of transactions. Whoever used the id before can write no more, and what it left open is undone."""
     defaults = {
-        "compression.type": "zstd",
-        # The usual level works half as long again, and saves 3 % of the bytes.
-        "compression.level": 1,
+        **COMPRESSION,
+        # The broker would create a deleted topic with its default settings.
+        "allow.auto.create.topics": False,
         "linger.ms": 0,
         "retry.backoff.ms": 5,
         "transaction.timeout.ms": 30_000,
@@ -147,7 +189,14 @@ def producer(cluster: Mapping[str, Any], transactional_id: str, **own: Any) -> P
 
 def admin(cluster: Mapping[str, Any]) -> AdminClient:
     """A client for topics and groups. Keep it until its futures are done."""
-    return AdminClient(_for(cluster, _CONSUMERS_ONLY + _PRODUCERS_ONLY), logger=LOG)
+    settings = _for(cluster, _CONSUMERS_ONLY + _PRODUCERS_ONLY)
+    return AdminClient(settings | {"allow.auto.create.topics": False}, logger=LOG)
+
+
+def concurrently(call: Callable[[_Item], _Result], items: Iterable[_Item]) -> list[_Result]:
+    """`map` on several threads, for calls that mostly wait for Kafka."""
+    with ThreadPoolExecutor(16) as pool:
+        return list(pool.map(call, items))
 
 
 def tell_if_silent(cluster: Mapping[str, Any], site: str) -> None:
@@ -185,18 +234,58 @@ def size_limits(cluster: Mapping[str, Any], topics: Iterable[str]) -> dict[str, 
 
     Raises `KafkaException` if Kafka does not answer.
     """
+    limits = dict.fromkeys(topics, SIZE_LIMIT)
+    configs = topic_configs(cluster, limits)
+    if unknown := [topic for topic in limits if topic not in configs]:
+        LOG.warning("cannot read max.message.bytes of %s; assuming %s", ", ".join(unknown), SIZE_LIMIT)
+    return limits | {topic: int(config["max.message.bytes"]) for topic, config in configs.items()}
+
+
+def topic_configs(cluster: Mapping[str, Any], topics: Iterable[str]) -> dict[str, dict[str, str]]:
+    """The configuration of those topics that exist and whose ACLs allow reading it.
+
+    Raises `KafkaException` if Kafka does not respond.
+    """
+    resources = [ConfigResource("topic", topic) for topic in topics]
+    if not resources:
+        return {}
     asked = admin(cluster)
     found = {}
-    resources = [ConfigResource("topic", topic) for topic in topics]
     for resource, future in asked.describe_configs(resources, request_timeout=WAIT_S).items():
         try:
-            found[resource.name] = int(future.result(2 * WAIT_S)["max.message.bytes"].value)
+            found[resource.name] = {name: entry.value for name, entry in future.result().items()}
         except KafkaException as error:
             if error.args[0].code() in _NO_ANSWER:
                 raise
-            LOG.warning("%s: %s; its records may have %s bytes", resource.name, error.args[0].str(), SIZE_LIMIT)
-            found[resource.name] = SIZE_LIMIT
     return found
+
+
+def group_members(cluster: Mapping[str, Any], group: str) -> list[Any] | None:
+    """A `MemberDescription` for each member of a consumer group; None if Kafka does not say."""
+    try:
+        asked = admin(cluster)
+        return list(asked.describe_consumer_groups([group], request_timeout=WAIT_S)[group].result().members)
+    except KafkaException as error:
+        return [] if error.args[0].code() == KafkaError.GROUP_ID_NOT_FOUND else None
+
+
+def group_offsets(cluster: Mapping[str, Any], group: str, topic: str) -> dict[int, int]:
+    """The committed offsets of a group by partition, without waiting for open transactions. Raises `KafkaException`."""
+    asked = admin(cluster)
+    found = asked.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)], request_timeout=WAIT_S)[group]
+    places = found.result().topic_partitions
+    return {place.partition: place.offset for place in places if place.topic == topic and place.offset >= 0}
+
+
+def partitions(client: Consumer, topic: str, wait_s: float = WAIT_S) -> range:
+    """The partitions of a topic. Raises `KafkaException`, also if there is no such topic."""
+    found = client.list_topics(topic, wait_s).topics[topic]
+    if found.error is None:
+        return range(len(found.partitions))
+    text = f"{topic}: {found.error.str()}"
+    if found.error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
+        text = f"there is no topic {topic}; `sardonyx route topics FILE --create` makes what is missing"
+    raise KafkaException(KafkaError(found.error.code(), text))
 
 
 def place_of(message: Message) -> tuple[str, int, int]:
@@ -217,22 +306,15 @@ def received(message: Message, neighbour: str | None = None) -> Received:
     return Received(message.key(), message.value(), headers, partition, offset, sent_us, neighbour)
 
 
-def read_all(cluster: Mapping[str, Any], topic: str) -> Iterator[tuple[bytes, bytes | None]]:
-    """Keys and values of the first partition of a topic, up to its present end.
+def read_all(cluster: Mapping[str, Any], topic: str, group: str = "sardonyx") -> Iterator[tuple[bytes, bytes | None]]:
+    """Keys and values of the first partition of a topic, up to its present end. `group` is not joined.
 
     Raises `KafkaException`, also if there is no such topic: a client would wait for it without end.
     """
-    short = reader(cluster, "sardonyx")
-    try:
-        if (error := short.list_topics(topic, WAIT_S).topics[topic].error) is not None:
-            if error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART:
-                text = f"there is no topic {topic}; `sardonyx route topics FILE --create` makes what is missing"
-                error = KafkaError(error.code(), text)
-            raise KafkaException(error)
-        for message in read_on(short, topic, 0, 0):
+    with closing(reader(cluster, group)) as short:
+        partitions(short, topic)
+        for message in read_on(short, topic, 0, OFFSET_BEGINNING):
             yield message.key() or b"", message.value()
-    finally:
-        short.close()
 
 
 def read_on(short: Consumer, topic: str, partition: int, offset: int) -> Iterator[Message]:
@@ -245,7 +327,8 @@ def read_on(short: Consumer, topic: str, partition: int, offset: int) -> Iterato
                 yield message
             elif error.code() == KafkaError._PARTITION_EOF:
                 return
-            else:
+            # librdkafka looks up the group's coordinator even after `assign`, but reads without it.
+            elif error.code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
                 raise KafkaException(error)
 
 
@@ -257,18 +340,22 @@ def positions_of(link: str, known: Mapping[str, Mapping[int, int]]) -> Mapping[i
     return known.get(link, {})
 
 
-def resume(client: Consumer, topic: str, positions: Mapping[int, int | None]) -> list[TopicPartition]:
+def resume(
+    client: Consumer, topic: str, positions: Mapping[int, int | None], *, transactional: bool = False
+) -> list[TopicPartition]:
     """Partitions of a topic with the offsets to go on from: None begins with the oldest record.
 
-    Tells of records that were deleted before they were read. Raises `KafkaException`.
+    Tells of records that were deleted before they were read. The last offset of a `transactional` topic is a commit
+    marker, and no loss. Raises `KafkaException`.
     """
     places = []
     for partition, position in positions.items():
         oldest, end = client.get_watermark_offsets(TopicPartition(topic, partition), WAIT_S)
-        if position is not None and position < oldest:
+        deleted = 0 if position is None else oldest - position - (transactional and oldest == end)
+        if deleted > 0:
             LOG.error(
                 "%s, partition %s: up to %s records were deleted before they were read; its retention has to be longer "
-                "than this site may be away", topic, partition, f"{oldest - position:,}",
+                "than this site may be away", topic, partition, f"{deleted:,}",
             )  # fmt: skip
         elif position is not None and position > end:
             LOG.error("%s, partition %s: it was made anew, and is read from its beginning", topic, partition)

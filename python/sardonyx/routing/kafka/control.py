@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Mapping
+from contextlib import closing
 from dataclasses import replace
 from typing import Any
 
@@ -17,14 +18,16 @@ import pyarrow.compute as pc
 
 from sardonyx import tabular
 from sardonyx.broker import Broker
-from sardonyx.errors import SardonyxError
+from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.model import Subscription
 from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcement, Announcements, OwnInterests
+from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaException, Message, Producer, TopicPartition
 from sardonyx.routing.kafka.registrations import Registration, Source
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
 
 __all__ = ["Control"]
@@ -35,8 +38,6 @@ AT_ONCE = 10_000
 """Records handled together: subscriptions are registered faster in large numbers."""
 AGAIN_S = 1.0
 """How long to wait after an error of Kafka."""
-_ANEW = {"auto_offset_reset": "earliest"}
-"""A topic that was made anew is read from its beginning: otherwise nobody would hear of what it says from then on."""
 
 
 class Control:
@@ -45,6 +46,7 @@ class Control:
     def __init__(self, settings: SiteSettings, router: Router, population: Broker | None = None) -> None:
         """`router` has no subscriptions yet. It gets no joins; `population`, if it is given, gets everything."""
         self._settings = settings
+        self._catalog = Catalog(settings)
         self._router = router
         self._population = population
         self._topics = {settings.topic(name): name for name in ("registrations", "interests")}
@@ -54,6 +56,7 @@ class Control:
         self._known = Announcements()
         self._disagreeing: set[str] = set()
         """Sites that know other links between sites than this one."""
+        self._offsets: dict[str, int] = dict.fromkeys(self._topics, clients.OFFSET_BEGINNING)
         self._ends: dict[str, int] = {}
         self._leader: _Leader | None = None
         self._stop = threading.Event()
@@ -81,40 +84,66 @@ class Control:
     def close(self) -> None:
         """End the thread."""
         self._stop.set()
-        self._thread.join()
+        if self._thread.is_alive():
+            self._thread.join()
 
     def _run(self) -> None:
-        reader = clients.consumer(
-            self._settings.cluster(), self._settings.group, enable_partition_eof=True, fetch_wait_max_ms=100, **_ANEW
-        )
         try:
-            reader.assign([TopicPartition(topic, 0, 0) for topic in self._topics])
+            watch = TopicWatch(self._catalog, [*self._topics, self._settings.topic("links")])
             while not self._stop.is_set():
-                try:
-                    self._follow(reader.consume(AT_ONCE, POLL_S))
-                    self._lead(reader)
-                except KafkaException as error:
-                    LOG.warning("%s: %s; trying again", self._settings.site, error.args[0].str())
-                    self._resign()
-                    self._stop.wait(AGAIN_S)
+                options = {"enable_partition_eof": True, "fetch_wait_max_ms": 100}
+                with closing(_follower(self._settings, None, self._offsets, **options)) as reader:
+                    self._read(reader, watch)
         except BaseException as error:  # noqa: BLE001  the thread that routes raises it
             self._failure = error
         finally:
             self._ready.set()
             self._resign()
-            reader.close()
+
+    def _read(self, reader: Consumer, watch: TopicWatch) -> None:
+        """Follow and lead, until the thread is stopped or a topic is re-created."""
+        recreated: list[str] = []
+        while not self._stop.is_set() and not recreated:
+            try:
+                self._follow(reader.consume(AT_ONCE, POLL_S))
+                self._lead(reader)
+                if recreated := watch.recreated():
+                    self._start_over(recreated)
+            except KafkaException as error:
+                LOG.warning("%s: %s; trying again", self._settings.site, error.args[0].str())
+                self._resign()
+                self._stop.wait(AGAIN_S)
+
+    def _start_over(self, topics: list[str]) -> None:
+        self._resign()
+        for topic in topics:
+            if topic not in self._topics:
+                LOG.error("%s was re-created and its offsets are gone: links may be read again, with duplicates", topic)
+                continue
+            self._offsets[topic] = clients.OFFSET_BEGINNING
+            if self._topics[topic] == "interests":
+                LOG.warning("%s was re-created; everything is announced again", topic)
+                self._known.by_site.clear()
+                self._ends["interests"] = -1
+            else:
+                LOG.error("%s was re-created: register its subscriptions and sources again before a restart", topic)
+        for problem in topic_problems(self._settings):
+            LOG.error("%s", problem)
 
     def _follow(self, messages: list[Message]) -> None:
         """Take over what the topics of this site say."""
         subscriptions: dict[str, Subscription | None] = {}
         sites: set[str] = set()
         for message in messages:
+            if (error := message.error()) is not None and error.code() in clients.DENIED and not self._ready.is_set():
+                raise SettingsError(f"{message.topic() or self._settings.group}: {error.str()}; it needs the ACL Read")
             if message.error() is not None and not clients.is_end(message):
                 continue
             topic, _, offset = clients.place_of(message)
             if message.error() is not None:
                 self._ends[self._topics[topic]] = offset
                 continue
+            self._offsets[topic] = offset + 1
             if self._topics[topic] == "interests":
                 sites |= _taken(self._known, message)
                 continue
@@ -199,7 +228,7 @@ class Control:
             self._resign()
             return
         if self._leader is None:
-            self._leader = _Leader(self._settings)
+            self._leader = _Leader(self._settings, self._catalog)
         if not self._leader.has_read_all:
             # A former leader may have written until a moment ago.
             place = TopicPartition(self._settings.topic("interests"), 0)
@@ -243,20 +272,28 @@ class Control:
 class _Leader:
     """What only the leading process of a site has: a producer, and readers of the neighbours' interests."""
 
-    def __init__(self, settings: SiteSettings) -> None:
+    def __init__(self, settings: SiteSettings, catalog: Catalog) -> None:
         self.writer: Producer = clients.producer(settings.cluster(), f"{settings.group}-control")
         self.has_read_all = False
         self.floor = 0
-        self._neighbours: list[tuple[Consumer, Announcements]] = []
-        for site in settings.neighbours:
-            reader = clients.consumer(settings.cluster(site), settings.group, **_ANEW)
-            reader.assign([TopicPartition(settings.topic("interests", site), 0, 0)])
-            self._neighbours.append((reader, Announcements()))
+        self._settings = settings
+        self._watches = {
+            site: TopicWatch(catalog, [settings.topic("interests", site)], site) for site in settings.neighbours
+        }
+        self._neighbours = {site: self._connect(site) for site in self._watches}
+
+    def _connect(self, site: str) -> tuple[Consumer, Announcements]:
+        offsets = {self._settings.topic("interests", site): clients.OFFSET_BEGINNING}
+        return _follower(self._settings, site, offsets), Announcements()
 
     def news(self) -> list[tuple[Announcements, str]]:
         """The sites of which neighbours know something new, each with what that neighbour knows."""
         found = []
-        for reader, table in self._neighbours:
+        for neighbour, watch in self._watches.items():
+            if watch.recreated():
+                former, self._neighbours[neighbour] = self._neighbours[neighbour][0], self._connect(neighbour)
+                former.close()
+            reader, table = self._neighbours[neighbour]
             sites: set[str] = set()
             for message in reader.consume(AT_ONCE, 0):
                 if message.error() is None:
@@ -267,8 +304,14 @@ class _Leader:
         return found
 
     def close(self) -> None:
-        for reader, _ in self._neighbours:
-            reader.close()
+        clients.concurrently(Consumer.close, (reader for reader, _ in self._neighbours.values()))
+
+
+def _follower(settings: SiteSettings, site: str | None, offsets: Mapping[str, int], **options: Any) -> Consumer:
+    """A consumer of single-partition topics at a site, each from an offset."""
+    reader = clients.consumer(settings.cluster(site), settings.group_at(site), auto_offset_reset="earliest", **options)
+    reader.assign([TopicPartition(topic, 0, offset) for topic, offset in offsets.items()])
+    return reader
 
 
 def _taken(table: Announcements, message: Message) -> set[str]:

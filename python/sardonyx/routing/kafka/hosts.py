@@ -23,6 +23,7 @@ from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPart
 from sardonyx.routing.kafka.registrations import host_of, register, unregister, write_hosts
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.status import SHORT_S, interests
+from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.routing.parts import IN_PARTS
 from sardonyx.routing.records import arrivals
 from sardonyx.routing.router import Router
@@ -40,7 +41,7 @@ def known_hosts(settings: SiteSettings) -> dict[str, str]:
     What a site hosted that has left the network has no host any more.
     """
     found: dict[str, str] = {}
-    for key, value in clients.read_all(settings.cluster(), settings.topic("registrations")):
+    for key, value in clients.read_all(settings.cluster(), settings.topic("registrations"), settings.group):
         kind, _, name = key.decode(errors="replace").partition("/")
         if kind != "subscription":
             continue
@@ -151,6 +152,7 @@ def _named(site: str) -> Iterator[None]:
 
 def _claimed(settings: SiteSettings, chosen: Mapping[str, str]) -> dict[str, str]:
     """Write down the hosts of new subscriptions, before they are there; who has got one in the meantime keeps it."""
+    require_registrations(settings)
     # Of two who do this at once, the name keeps the first from writing, and the second sees what was written before.
     writer = clients.producer(settings.cluster(), f"{settings.group}-hosts")
     places = known_hosts(settings)
@@ -226,12 +228,10 @@ def _newest(settings: SiteSettings, sources: Mapping[str, Mapping[str, object]])
     reader = clients.reader(settings.cluster(), settings.group)
     found: Published = []
     try:
-        listed = reader.list_topics(topic, SHORT_S).topics[topic]
-        if listed.error is not None:
-            raise KafkaException(listed.error)
-        for number in listed.partitions:
+        partitions = clients.partitions(reader, topic, SHORT_S)
+        for number in partitions:
             oldest, end = reader.get_watermark_offsets(TopicPartition(topic, number), clients.WAIT_S)
-            start = max(oldest, end - max(1, RECENT // len(listed.partitions)))
+            start = max(oldest, end - max(1, RECENT // len(partitions)))
             for message in clients.read_on(reader, topic, number, start) if start < end else ():
                 _, _, offset = clients.place_of(message)
                 _, sent = message.timestamp()

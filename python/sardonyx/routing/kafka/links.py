@@ -6,8 +6,10 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
+from typing import Any
 
 from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.records import Received
@@ -18,8 +20,8 @@ LOOK_S = 30.0
 """How often to look for partitions that were added."""
 RETRY_S = 1.0
 """The same while the neighbour cannot be reached."""
-SHORT_S = 5.0
-"""How long to wait for a neighbour that may be down."""
+PREFETCH_KB = 256 * 1024
+"""The prefetch queues of all links together; each gets 1 to 16 MB."""
 TELL_S = 1.0
 """How often to tell the neighbour's Kafka how far this site has read."""
 
@@ -41,10 +43,13 @@ class Ends:
     def __init__(self, reader: Consumer) -> None:
         self._reader = reader
         self._reached: dict[tuple[str, int], int] = {}
+        self.uncommitted: dict[int, int] = {}
+        """The next offset of each partition that has advanced; whoever commits them clears it."""
 
     def forget(self) -> None:
         """Begin anew with other partitions."""
         self._reached.clear()
+        self.uncommitted.clear()
 
     def records(self, messages: Iterable[Message], neighbour: str | None = None) -> list[Received]:
         """The records among messages, which came over the link from `neighbour`.
@@ -59,7 +64,7 @@ class Ends:
                 raise KafkaException(error)
             topic, partition, offset = clients.place_of(message)
             # The ends of transactions count as offsets and are no records.
-            self._reached[topic, partition] = offset + 1 if error is None else offset
+            self._reached[topic, partition] = self.uncommitted[partition] = offset + 1 if error is None else offset
             if error is None:
                 found.append(clients.received(message, neighbour))
         return found
@@ -78,13 +83,21 @@ class Link:
 
     What has been read is known here, where the documents went, so positions are given. The neighbour's Kafka is told
     of them, too, for people who look there at the lag of the group.
+
+    Fetched records are held back until the neighbour confirms the topic's id: only then are their offsets known to
+    belong to the topic that `name` stands for.
     """
 
-    def __init__(self, settings: SiteSettings, neighbour: str) -> None:
+    def __init__(self, settings: SiteSettings, neighbour: str, catalog: Catalog | None = None) -> None:
         self.neighbour = neighbour
         self.topic = settings.topic(f"link.{settings.site}", neighbour)
-        self._reader = clients.consumer(settings.cluster(neighbour), settings.link_group(), enable_partition_eof=True)
-        self._cluster = settings.cluster(neighbour)
+        prefetch = min(max(PREFETCH_KB // len(settings.neighbours), 1024), 16 * 1024)
+        self._cluster = {"queued.max.messages.kbytes": prefetch} | settings.cluster(neighbour)
+        self._group = settings.link_group()
+        self._catalog = catalog or Catalog(settings)
+        self._reader = self._connect()
+        self._held: list[Message] = []
+        self._confirmation: Future[Any] | None = None
         self.name = ""
         """How `Progress.positions` names it; known when the first documents come."""
         self.ends = Ends(self._reader)
@@ -94,9 +107,18 @@ class Link:
         self._asked: Future[_Found] | None = None
         self._look_at = 0.0
         self._tell_at = 0.0
+        self._committed: Mapping[int, int] = {}
         self._told: Mapping[int, int] = {}
         self._share = _Share()
         self._assigned: set[int] = set()
+
+    def _connect(self) -> Consumer:
+        return clients.consumer(self._cluster, self._group, enable_partition_eof=True)
+
+    @property
+    def is_holding(self) -> bool:
+        """Whether `take` is about to return records."""
+        return bool(self._held)
 
     def start(self, is_mine: Callable[[int], bool], positions: Mapping[str, Mapping[int, int]]) -> None:
         """Read those partitions that are this worker's, from where `Progress.positions` says or their beginning."""
@@ -109,24 +131,50 @@ class Link:
     def _begin(self, share: _Share, wait_s: float = 0.0) -> None:
         self._reader.unassign()
         self.ends.forget()
+        self._held, self._confirmation = [], None
         self._assigned = set()
         self._share = share
         self._look_at = time.monotonic() + wait_s
+
+    def _restart(self, wait_s: float = 0.0) -> None:
+        self._begin(_Share(self._share.is_mine, {**self._share.positions, self.name: self._committed}), wait_s)
 
     def take(self, limit: int, positions: Mapping[int, int]) -> list[Received]:
         """What has arrived, without waiting; `positions` is how far everything of this link is committed.
 
         An error of the neighbour stops nobody but this link, which begins again after a moment.
         """
+        self._committed = positions
         self._look()
         if not self._assigned:
             return []
         try:
-            return self.ends.records(self._reader.consume(limit, 0), self.neighbour)
+            return self.ends.records(self._confirmed(limit), self.neighbour)
         except KafkaException as error:
             LOG.warning("%s at %s: %s; trying again", self.topic, self.neighbour, error.args[0].str())
-            self._begin(_Share(self._share.is_mine, {self.name: positions}), RETRY_S)
+            self._restart(RETRY_S)
             return []
+
+    def _confirmed(self, limit: int) -> list[Message]:
+        """Held messages whose topic id is confirmed; the next ones are fetched meanwhile."""
+        messages: list[Message] = []
+        if self._confirmation is not None and self._confirmation.done():
+            name = f"{self.neighbour} {self._confirmation.result().topic_id}"
+            if name != self.name:
+                self._switch(name)
+                return []
+            messages, self._held = self._held[:limit], self._held[limit:]
+        if not self._held:
+            self._held = self._reader.consume(limit, 0)
+            self._confirmation = self._catalog.request([self.topic], self.neighbour)[self.topic] if self._held else None
+        return messages
+
+    def _switch(self, name: str) -> None:
+        """Start over on a re-created topic, with a consumer that has cached nothing of the former one."""
+        self._restart()
+        self._executor.submit(self._reader.close)  # after a lookup that may still use it
+        self._reader = self._connect()
+        self.name, self.ends, self._told = name, Ends(self._reader), {}
 
     def _look(self) -> None:
         """Find partitions that are not read yet, and begin to read them."""
@@ -141,8 +189,8 @@ class Link:
         if share is not self._share:  # it was asked for a former one
             return
         self._look_at = now + (RETRY_S if found is None else LOOK_S)
-        if name != self.name and self._assigned:  # the neighbour has made its topic anew
-            self._begin(_Share(share.is_mine, {self.name: {}}))
+        if name and self.name and name != self.name:
+            self._switch(name)
             return
         self.name = name or self.name
         if found:
@@ -152,26 +200,27 @@ class Link:
     def _find(self, share: _Share, assigned: set[int]) -> _Found:
         """The places from which to read; None if the neighbour cannot be reached or has no such topic."""
         try:
-            found = self._reader.list_topics(self.topic, SHORT_S).topics[self.topic]
-            if found.error is not None:
-                raise KafkaException(found.error)
-            name = f"{self.neighbour} {clients.topic_id(self._cluster, self.topic, SHORT_S)}"
-            new = [number for number in found.partitions if share.is_mine(number) and number not in assigned]
+            topic_id, count = self._catalog.describe(self.topic, self.neighbour)
+            name = f"{self.neighbour} {topic_id}"
+            if self.name not in ("", name):
+                return share, name, []
+            new = [number for number in range(count) if share.is_mine(number) and number not in assigned]
             known = clients.positions_of(name, share.positions) if new else {}
-            return share, name, clients.resume(self._reader, self.topic, {number: known.get(number) for number in new})
+            positions = {number: known.get(number) for number in new}
+            return share, name, clients.resume(self._reader, self.topic, positions, transactional=True)
         except KafkaException as error:
             LOG.warning("%s at %s: %s; trying again", self.topic, self.neighbour, error.args[0].str())
             return share, self.name, None
 
     def tell(self, positions: Mapping[int, int]) -> None:
         """Tell the neighbour's Kafka how far this site has read, now and then."""
-        if positions != self._told and time.monotonic() >= self._tell_at:
+        if positions and positions != self._told and time.monotonic() >= self._tell_at:
             self._tell_at = time.monotonic() + TELL_S
-            self._told = positions
+            self._told = dict(positions)
             offsets = [TopicPartition(self.topic, number, offset) for number, offset in positions.items()]
             self._reader.commit(offsets=offsets, asynchronous=True)
 
     def close(self) -> None:
         """Leave the neighbour's Kafka."""
-        self._executor.shutdown(cancel_futures=True)
+        self._executor.shutdown()
         self._reader.close()

@@ -5,13 +5,15 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
+from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import Consumer, KafkaException, TopicPartition
+from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.sizes import SizeLimits
 from sardonyx.routing.records import Arrival, Received, Record, arrivals, dead_letter
 from sardonyx.routing.router import Router
 
@@ -22,8 +24,6 @@ AT_ONCE = 1_000
 AT_ONCE_RECORDS = 100_000
 """About so many records come of them, at most."""
 
-OVERHEAD_BYTES = 500
-"""What Kafka adds to a record, at most."""
 SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
 
@@ -74,16 +74,16 @@ class Outbox:
 
         Raises `KafkaException`.
         """
-        self._site = settings.site
+        self._links = settings.topic("links")
         self._topics = {topic: settings.topic(topic) for topic in ("notifications", "matched", "dead-letters")}
         self._topics |= {f"link.{site}": settings.topic(f"link.{site}") for site in settings.neighbours}
         cluster = settings.cluster()
-        self._limits = clients.size_limits(cluster, self._topics.values())
-        # A record may be as large as its topic allows. Smaller ones share batches, which every topic has to allow.
-        sizes = {"message_max_bytes": max(self._limits.values()), "batch_size": min(self._limits.values())}
-        # Each takes half a second, most of it waiting.
-        with ThreadPoolExecutor(min(len(names), 16)) as pool:
-            self._producer, *_ = pool.map(lambda name: clients.producer(cluster, name, **sizes), names)
+        self._sizes = SizeLimits(cluster, self._topics.values())
+        self._was_refused = False
+        # librdkafka's own limit counts uncompressed bytes, so it is set to its maximum. A record above `batch.size`
+        # travels alone; smaller ones share batches, which every topic has to allow.
+        sizes = {"message_max_bytes": 1_000_000_000, "batch_size": min(self._sizes.limits.values())}
+        self._producer, *_ = clients.concurrently(lambda name: clients.producer(cluster, name, **sizes), names)
 
     def commit(
         self,
@@ -95,29 +95,64 @@ class Outbox:
         """Write records, and `places` as what the group of `reader` has read: all or nothing.
 
         `places` is called with what was written: records `to SITE`, `notifications`, `matched` and `dead-letters`.
-        `check` is called last; if it raises an error, nothing is written. Raises `KafkaException`, also if the reader
-        is no longer a member of its group.
+        `check` is called last; if it raises an error, nothing is written. Both are called again if the transaction is
+        retried. Raises `KafkaException`, also if the reader is no longer a member of its group, and `SettingsError` if
+        the broker refuses the metadata of `places`.
         """
-        counts: Counter[str] = Counter()
-        with clients.transaction(self._producer):
-            for record in records:
-                counts[self._send(record)] += 1
-            clients.commit_with(self._producer, reader, places(counts))
-            check()
+        batch = list(records)
+        self._sizes.reset()
+        while True:
+            self._was_refused = False
+            try:
+                with clients.transaction(self._producer):
+                    counts = Counter(map(self._send, batch))
+                    clients.commit_with(self._producer, reader, places(counts))
+                    check()
+                return
+            except KafkaException as error:
+                if error.args[0].code() == KafkaError.OFFSET_METADATA_TOO_LARGE:
+                    raise SettingsError(
+                        "the offsets of this site's links exceed the broker's offset.metadata.max.bytes. Give the "
+                        f"topic {self._links} cleanup.policy=compact and the ACL DescribeConfigs, so that it can hold "
+                        "them, and start again; the broker's limit must be 4096 or more. Nothing was lost"
+                    ) from error
+                if not self._was_refused:
+                    raise
+
+    def snapshot(self, partition: int, value: bytes) -> int:
+        """Write a record to `links` from within `places`, and return its offset. Raises `KafkaException`."""
+        reports: list[tuple[KafkaError | None, Message]] = []
+        more = {"partition": partition, "on_delivery": lambda *report: reports.append(report)}
+        clients.send(self._producer, self._links, value, b"progress", **more)
+        while not reports:  # one comes within `transaction.timeout.ms`
+            self._producer.poll(1)
+        ((error, message),) = reports
+        if error is not None:
+            raise KafkaException(error)
+        return clients.place_of(message)[2]
 
     def _send(self, record: Record) -> str:
         """Hand a record to the producer, or a dead letter for one that is too large; returns what to count it as."""
         topic, key, value, headers = record
-        size = OVERHEAD_BYTES + len(key) + len(value)
-        for name, text in headers:
-            size += len(name) + len(text)
         name = self._topics[topic]
-        if size > self._limits[name]:
-            if topic != "dead-letters":
-                return self._send(_too_large(record, f"{size:,} bytes for {name}, which takes {self._limits[name]:,}"))
+        size = self._sizes.compressed(name, record)
+        if size is None:
+            clients.send(self._producer, name, value, key, headers=list(headers))
+        elif topic == "dead-letters":
             _, key, value, _ = _shortened(record)
-        clients.send(self._producer, name, value, key, headers=list(headers))
+            clients.send(self._producer, name, value, key)
+        elif size <= self._sizes.limit(name):
+            report = partial(self._delivered, name, size)
+            clients.send(self._producer, name, value, key, headers=list(headers), on_delivery=report)
+        else:
+            return self._send(_too_large(record, f"{size:,} bytes for {name}, which takes {self._sizes.limit(name):,}"))
         return f"to {topic.removeprefix('link.')}" if topic.startswith("link.") else topic
+
+    def _delivered(self, topic: str, size: int, error: KafkaError | None, _: Message) -> None:
+        """A compressed size is an estimate: if the broker disagrees, the transaction is retried with a dead letter."""
+        if error is not None and error.code() in (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE):
+            self._sizes.refused(topic, size)
+            self._was_refused = True
 
 
 def _too_large(record: Record, sizes: str) -> Record:

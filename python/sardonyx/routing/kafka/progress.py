@@ -11,7 +11,10 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-__all__ = ["Progress"]
+__all__ = ["METADATA_BYTES", "Progress"]
+
+METADATA_BYTES = 4096
+"""Kafka's default `offset.metadata.max.bytes`; `ledger` stores progress that is larger."""
 
 
 @dataclass(slots=True)
@@ -34,7 +37,7 @@ class Progress:
     """The last batch of Spark by the name of its checkpoint, where joins have to know what was committed."""
 
     def said(self) -> str:
-        """As text. Kafka takes 4,096 bytes, which is enough for some hundred partitions."""
+        """As JSON."""
         said = {"positions": self.positions, "counts": self.counts, "batches": self.batches}
         return json.dumps({name: value for name, value in said.items() if value}, separators=(",", ":"))
 

@@ -17,6 +17,7 @@ from sardonyx.model import Subscription
 from sardonyx.reports import RegisterReport
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.settings import BrokerSettings, Settings
 
 __all__ = [
@@ -54,7 +55,7 @@ def register(settings: SiteSettings, subscriptions: Iterable[Subscription]) -> R
     """Register subscriptions at a site, in one transaction; those of the same ids are replaced.
 
     Those that the workers of the site would refuse are in the report, and change nothing: a former subscription of the
-    same id stays. Raises `KafkaException`.
+    same id stays. Raises `KafkaException`, and `SettingsError` if the topic is another application's.
     """
     broker = Broker(BrokerSettings(limits=settings.limits))
     report = broker.register_many(subscriptions)
@@ -83,6 +84,7 @@ def _said(row: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _write(settings: SiteSettings, records: Iterable[tuple[str, str, Mapping[str, Any] | None]]) -> None:
+    require_registrations(settings)
     # A name of its own for each call, so that people who register at the same time do not stop each other.
     writer = clients.producer(settings.cluster(), clients.unique_id(f"{settings.group}-registrations"))
     with clients.transaction(writer):

@@ -24,7 +24,7 @@ TOPICS: Mapping[str, str] = {
     "dead-letters": "documents and subscriptions that could not be processed, with the reason",
     "registrations": "the subscriptions and sources of this site",
     "interests": "what the subscribers of all sites want",
-    "links": "holds no records: its partitions share out among the workers what neighbours send",
+    "links": "how far the links have been read; its partitions divide them among the workers",
 }
 """The topics of each site; and there is a topic `link.SITE` for each neighbour."""
 
@@ -69,7 +69,8 @@ class SiteSettings(Settings, frozen=True):
         default=None,
         ge=1,
         description="How many routing queries this site announces at most. If there are more, wider ones stand "
-        "for them, and links carry more documents. None: all of them, exactly.",
+        "for them, and links carry more documents. Subscription ids are then not announced. None: all of them, "
+        "exactly.",
     )
     limits: Limits = Field(default_factory=Limits, description="What a document and a query may cost.")
 
@@ -117,6 +118,10 @@ class SiteSettings(Settings, frozen=True):
     def link_group(self, site: str | None = None) -> str:
         """The group by which a site, by default this one, is known in the Kafka of its neighbours."""
         return f"sardonyx-{site or self.site}-link"
+
+    def group_at(self, site: str | None = None) -> str:
+        """The consumer group that this site uses in the Kafka of a site, by default in its own."""
+        return self.group if site in (None, self.site) else self.link_group()
 
     def topic(self, topic: str, site: str | None = None) -> str:
         """What a topic is called in the Kafka of a site, by default of this one."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 
 from sardonyx.broker import Broker
@@ -11,9 +11,11 @@ from sardonyx.model import Document
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcements
 from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
+from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.registrations import Registration
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.settings import BrokerSettings
 
 __all__ = ["LinkStatus", "SiteStatus", "Taker", "check", "explain", "has_workers", "interests", "registered", "status"]
@@ -39,8 +41,8 @@ class LinkStatus:
     """`forwarded` as a share of all documents that could have gone there; None before the first."""
     waiting_here: int | None
     """Records that it has for this site and that are not read yet; None if it cannot be reached."""
-    waiting_there: int
-    """Records that this site has for it and that it has not read yet."""
+    waiting_there: int | None
+    """Records that this site has for it and that it has not read yet; None without the ACL to describe its group."""
     generation_here: int | None
     """What is known here of its interests; None: nothing yet, so it gets everything."""
     generation_announced: int | None
@@ -88,7 +90,9 @@ class Taker:
 def interests(settings: SiteSettings, site: str | None = None) -> Announcements:
     """What the topic `interests` of a site says. Raises `KafkaException`."""
     found = Announcements()
-    for key, value in clients.read_all(settings.cluster(site), settings.topic("interests", site)):
+    for key, value in clients.read_all(
+        settings.cluster(site), settings.topic("interests", site), settings.group_at(site)
+    ):
         with suppress(ValueError):  # the workers' log tells of what is no announcement
             found.take(key, value)
     return found
@@ -96,19 +100,15 @@ def interests(settings: SiteSettings, site: str | None = None) -> Announcements:
 
 def has_workers(settings: SiteSettings) -> bool:
     """Whether workers of a site run now; true also if Kafka does not say. A site on Spark has none."""
-    try:
-        asked = clients.admin(settings.cluster())
-        found = asked.describe_consumer_groups([settings.group], request_timeout=SHORT_S)[settings.group]
-        return bool(found.result(2 * SHORT_S).members)
-    except KafkaException as error:
-        return bool(error.args[0].code() != KafkaError.GROUP_ID_NOT_FOUND)
+    return clients.group_members(settings.cluster(), settings.group) != []
 
 
 def registered(settings: SiteSettings) -> Broker:
     """The subscriptions that are registered at a site. Raises `KafkaException`."""
     # The workers' log tells of what cannot be read.
     records = (
-        Registration.of(*record) for record in clients.read_all(settings.cluster(), settings.topic("registrations"))
+        Registration.of(*record)
+        for record in clients.read_all(settings.cluster(), settings.topic("registrations"), settings.group)
     )
     found = {one.name: one.registered for one in records if one.kind == "subscription"}
     broker = Broker(BrokerSettings(limits=settings.limits))
@@ -120,32 +120,30 @@ def status(settings: SiteSettings) -> SiteStatus:
     """How far a site and its links are. Raises `KafkaException` if this site's Kafka cannot be reached."""
     reader = clients.reader(settings.cluster(), settings.group)
     try:
-        offsets = _committed(reader, settings.topic("links"))
-        progress = Progress.total(Progress.read(place.metadata) for place in offsets)
+        progress = Ledger(settings, reader).total()
         known = interests(settings)
         own = known.by_site.get(settings.site)
         counts = progress.counts
         arrived = sum(count for name, count in counts.items() if name.startswith("from "))
-        links = []
-        for site in settings.neighbours:
+
+        def link(site: str) -> LinkStatus:
             there, waiting_here = _from(settings, site, progress)
             of_neighbour = known.by_site.get(site)
             announced, ours = there.by_site.get(site), there.by_site.get(settings.site)
             received, forwarded = counts[f"from {site}"], counts[f"to {site}"]
             possible = arrived - received
-            links.append(
-                LinkStatus(
-                    site=site,
-                    received=received,
-                    forwarded=forwarded,
-                    share=forwarded / possible if possible else None,
-                    waiting_here=waiting_here,
-                    waiting_there=_lag(settings, settings.topic(f"link.{site}"), settings.link_group(site)),
-                    generation_here=None if of_neighbour is None else of_neighbour.generation,
-                    generation_announced=None if announced is None else announced.generation,
-                    generation_there=None if ours is None else ours.generation,
-                )
+            return LinkStatus(
+                site=site,
+                received=received,
+                forwarded=forwarded,
+                share=forwarded / possible if possible else None,
+                waiting_here=waiting_here,
+                waiting_there=_waiting_there(settings, site),
+                generation_here=None if of_neighbour is None else of_neighbour.generation,
+                generation_announced=None if announced is None else announced.generation,
+                generation_there=None if ours is None else ours.generation,
             )
+
         return SiteStatus(
             site=settings.site,
             subscriptions=len(registered(settings)),
@@ -154,7 +152,7 @@ def status(settings: SiteSettings) -> SiteStatus:
             waiting=_lag(settings, settings.topic("documents"), settings.group),
             notifications=counts["notifications"],
             dead_letters=counts["dead-letters"],
-            links=tuple(links),
+            links=tuple(clients.concurrently(link, settings.neighbours)),
         )
     finally:
         reader.close()
@@ -162,7 +160,7 @@ def status(settings: SiteSettings) -> SiteStatus:
 
 def _from(settings: SiteSettings, site: str, progress: Progress) -> tuple[Announcements, int | None]:
     """What a neighbour knows, and how much it has for this site."""
-    reader = clients.reader(settings.cluster(site), settings.group)
+    reader = clients.reader(settings.cluster(site), settings.link_group())
     topic = settings.topic(f"link.{settings.site}", site)
     try:
         partitions = reader.list_topics(topic, SHORT_S).topics[topic].partitions
@@ -177,23 +175,22 @@ def _from(settings: SiteSettings, site: str, progress: Progress) -> tuple[Announ
         reader.close()
 
 
-def _committed(reader: Consumer, topic: str) -> list[TopicPartition]:
-    partitions = reader.list_topics(topic, clients.WAIT_S).topics[topic].partitions
-    if not partitions:
-        return []
-    return reader.committed([TopicPartition(topic, number) for number in partitions], clients.WAIT_S)
+def _waiting_there(settings: SiteSettings, site: str) -> int | None:
+    try:
+        return _lag(settings, settings.topic(f"link.{site}"), settings.link_group(site))
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.GROUP_AUTHORIZATION_FAILED:
+            raise
+        clients.LOG.warning("the lag of %s needs the ACL Describe on the group %s", site, settings.link_group(site))
+        return None
 
 
 def _lag(settings: SiteSettings, topic: str, group: str) -> int:
     """Records of a topic of this site that a group has not read yet."""
-    reader = clients.reader(settings.cluster(), group)
-    try:
-        return sum(
-            _behind(reader, topic, place.partition, place.offset if place.offset >= 0 else None)
-            for place in _committed(reader, topic)
-        )
-    finally:
-        reader.close()
+    offsets = clients.group_offsets(settings.cluster(), group, topic)
+    with closing(clients.reader(settings.cluster(), settings.group)) as reader:
+        partitions = reader.list_topics(topic, clients.WAIT_S).topics[topic].partitions
+        return sum(_behind(reader, topic, number, offsets.get(number)) for number in partitions)
 
 
 def _behind(reader: Consumer, topic: str, partition: int, position: int | None) -> int:
@@ -227,33 +224,41 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
 
 
 def check(settings: SiteSettings) -> Iterator[str]:
-    """What is wrong with a site: topics, neighbours, and whether all know the same links."""
-    partitions = {}
-    for site in (settings.site, *settings.neighbours):
-        here = site == settings.site
-        wanted = settings.own_topics() if here else [settings.topic(f"link.{settings.site}", site)]
+    """What is wrong with a site: topics, neighbours, and whether all know the same links. Logs lesser risks."""
+
+    def problems(site: str) -> list[str]:
         try:
-            there = clients.admin(settings.cluster(site)).list_topics(timeout=SHORT_S).topics
+            return list(_problems(settings, site))
         except KafkaException as error:
-            yield f"the Kafka of {site} cannot be reached: {error.args[0].str()}"
-            continue
-        yield from (f"the Kafka of {site} has no topic {topic}" for topic in wanted if topic not in there)
-        if here:
-            partitions = {topic: len(there[topic].partitions) for topic in wanted if topic in there}
-        if settings.topic("interests", site) not in there:
-            continue
-        known = interests(settings, site).by_site
+            verb = "denies access" if error.args[0].code() in clients.DENIED else "cannot be reached"
+            return [f"the Kafka of {site} {verb}: {error.args[0].str()}"]
+
+    for found in clients.concurrently(problems, (settings.site, *settings.neighbours)):
+        yield from found
+
+
+def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
+    there = clients.admin(settings.cluster(site)).list_topics(timeout=SHORT_S).topics
+    if site == settings.site:
+        yield from topic_problems(settings)
+        counts = [
+            len(there[topic].partitions) for topic in map(settings.topic, ("documents", "links")) if topic in there
+        ]
+        if len(set(counts)) > 1:
+            yield f"the topics documents and links need equally many partitions; they have {counts[0]} and {counts[1]}"
         # Neighbours say it themselves; of all others this site has heard.
-        others = settings.sites.neighbours.keys() - set(settings.neighbours) if here else {site}
-        for other in sorted(others):
-            announced = known.get(other)
-            if announced is None:
-                yield f"{other} has announced nothing yet: is a worker running there?"
-            elif announced.links != settings.sorted_links:
-                yield f"{other} knows other links between sites: {announced.links}, here {settings.sorted_links}"
-    documents, links = (partitions.get(settings.topic(name)) for name in ("documents", "links"))
-    if documents != links:
-        yield f"the topics documents and links need equally many partitions; they have {documents} and {links}"
-    for name in ("registrations", "interests"):
-        if partitions.get(settings.topic(name), 1) != 1:
-            yield f"the topic {settings.topic(name)} needs one partition"
+        others = settings.sites.neighbours.keys() - set(settings.neighbours)
+    else:
+        for topic in (settings.topic(f"link.{settings.site}", site), settings.topic("interests", site)):
+            if topic not in there:
+                yield f"the Kafka of {site} has no topic {topic}, or its ACLs hide it"
+        others = {site}
+    if settings.topic("interests", site) not in there:
+        return
+    known = interests(settings, site).by_site
+    for other in sorted(others):
+        announced = known.get(other)
+        if announced is None:
+            yield f"{other} has announced nothing yet: is a worker running there?"
+        elif announced.links != settings.sorted_links:
+            yield f"{other} knows other links between sites: {announced.links}, here {settings.sorted_links}"

@@ -1,42 +1,171 @@
-"""The topics of a site: which there are, and making those that are missing."""
+"""The topics of a site: the settings that they need, creating missing ones, and checking existing ones."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
 
 from confluent_kafka.cimpl import NewTopic
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.announcements import PART_BYTES
+from sardonyx.routing.kafka.clients import LOG
+from sardonyx.routing.kafka.ownership import foreign_group, foreign_topics
+from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
+from sardonyx.routing.kafka.settings import TOPICS, SiteSettings
 
-__all__ = ["create_topics", "require_topics"]
+__all__ = [
+    "create_topics",
+    "keeps_records",
+    "require_registrations",
+    "require_topics",
+    "requirements",
+    "topic_problems",
+]
 
-_ONE_PARTITION = ("registrations", "interests")
+_TABLES = ("registrations", "interests")
+_COMPACT = {"cleanup.policy": "compact"}
+_CONFIGS = {
+    **dict.fromkeys(_TABLES, _COMPACT),
+    # Only the newest snapshot counts, and Kafka never compacts the active segment.
+    "links": _COMPACT | {"segment.bytes": str(64 * 1024 * 1024)},
+}
+
+
+def requirements(settings: SiteSettings) -> dict[str, str]:
+    """The settings that topics need, by topic name, for people who create them."""
+    needs = dict.fromkeys(_TABLES, "cleanup.policy=compact, 1 partition")
+    needs["links"] = "cleanup.policy=compact, as many partitions as documents"
+    needs |= dict.fromkeys(_links(settings), "cleanup.policy=delete")
+    return {settings.topic(kind): text for kind, text in needs.items()}
 
 
 def create_topics(settings: SiteSettings, partitions: int = 1, replicas: int = -1) -> list[str]:
-    """Make the topics of a site that are missing; returns their names.
+    """Create the missing topics of a site, and return their names. Existing topics are never changed.
 
     `partitions` is how many workers can share the documents. `replicas` is that of Kafka's own setting by default.
-    Raises `KafkaException`.
+    Raises `KafkaException`, and `SettingsError`, before creating any, if another application uses one of the names.
     """
-    wanted = {}
-    for topic in settings.own_topics():
-        is_table = topic in map(settings.topic, _ONE_PARTITION)
-        config = {"cleanup.policy": "compact"} if is_table else {}
-        wanted[topic] = NewTopic(topic, 1 if is_table else partitions, replicas, config=config)
-    missing = clients.missing_topics(settings.cluster(), wanted)
+    there = _partition_counts(settings)
+    _refuse(list(foreign_topics(settings, there)))
+    missing = [
+        NewTopic(
+            settings.topic(kind),
+            1 if kind in _TABLES else partitions,
+            replicas,
+            config=_CONFIGS.get(kind, {"cleanup.policy": "delete"}),
+        )
+        for kind in (*TOPICS, *_links(settings))
+        if kind not in there
+    ]
     if missing:
         maker = clients.admin(settings.cluster())
-        for made in maker.create_topics([wanted[topic] for topic in missing]).values():
-            made.result(clients.WAIT_S)
-    return missing
+        for made in maker.create_topics(missing).values():
+            made.result()
+    return [topic.topic for topic in missing]
 
 
 def require_topics(settings: SiteSettings) -> None:
-    """Raise `SettingsError` if the Kafka of a site lacks topics."""
-    missing = clients.missing_topics(settings.cluster(), settings.own_topics())
-    if missing:
-        raise SettingsError(
-            f"the Kafka of {settings.site} has no topic {', '.join(missing)}; `sardonyx route topics --create` makes "
-            "what is missing"
+    """Raise `SettingsError` unless a site can run without losing data or disturbing another application.
+
+    Logs a warning for lesser risks. Raises `KafkaException` if Kafka does not respond.
+    """
+    _refuse(list(topic_problems(settings)))
+
+
+def require_registrations(settings: SiteSettings) -> None:
+    """Raise `SettingsError` if `registrations` is another application's, and `KafkaException` if it is missing.
+
+    Only warns of its retention, which can still be changed after the write.
+    """
+    _refuse(list(foreign_topics(settings, ["registrations"])))
+    for topic, config in clients.topic_configs(settings.cluster(), [settings.topic("registrations")]).items():
+        if not keeps_records(config):
+            LOG.warning("%s", _expires(topic, config))
+
+
+def topic_problems(settings: SiteSettings) -> Iterator[str]:
+    """Why a site cannot run on its topics; lesser risks are logged as warnings. Raises `KafkaException`."""
+    there = _partition_counts(settings)
+    if missing := [settings.topic(kind) for kind in (*TOPICS, *_links(settings)) if kind not in there]:
+        yield (
+            f"the Kafka of {settings.site} has no topic {', '.join(missing)}, or its ACLs hide it; "
+            "`sardonyx route topics FILE --create` creates missing topics"
         )
+    if foreign := [*foreign_topics(settings, there), *foreign_group(settings)]:
+        yield from foreign
+        return  # nobody should be advised to compact another application's topic
+    found = clients.topic_configs(settings.cluster(), map(settings.topic, there))
+    configs = {kind: found[settings.topic(kind)] for kind in there if settings.topic(kind) in found}
+    for kind in _TABLES:
+        topic = settings.topic(kind)
+        if there.get(kind, 1) != 1:
+            yield f"the topic {topic} needs one partition and has {there[kind]}: re-create it"
+        if kind in configs and not keeps_records(configs[kind]):
+            yield _expires(topic, configs[kind])
+        elif kind in there and kind not in configs:
+            LOG.warning("cannot check that %s has cleanup.policy=compact without the ACL DescribeConfigs", topic)
+    for risk in _risks(settings, there, configs):
+        LOG.warning("%s", risk)
+
+
+def keeps_records(config: Mapping[str, str]) -> bool:
+    """Whether a topic with this configuration keeps the last record of each key forever.
+
+    >>> keeps_records({"cleanup.policy": "compact,delete", "retention.ms": "604800000", "retention.bytes": "-1"})
+    False
+    """
+    limits = (int(config.get(name, -1)) for name in ("retention.ms", "retention.bytes"))
+    return "delete" not in config["cleanup.policy"] or all(limit < 0 for limit in limits)
+
+
+def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    links = [kind for kind in _links(settings) if kind in configs]
+    if compacted := [settings.topic(kind) for kind in links if "compact" in configs[kind]["cleanup.policy"]]:
+        yield (
+            f"{', '.join(compacted)}: compaction may drop an unread document if a later one has the same id; set "
+            "cleanup.policy=delete"
+        )
+    limits = {kind: int(config["max.message.bytes"]) for kind, config in configs.items()}
+    needed = dict.fromkeys(("matched", *links), limits.get("documents", 0)) | {"interests": PART_BYTES}
+    for kind, size in needed.items():
+        if limits.get(kind, size) < size:
+            yield f"{settings.topic(kind)} may refuse large records: raise its max.message.bytes to {size}"
+    keeps_snapshots = "links" in configs and keeps_records(configs["links"])
+    if "links" in there and not keeps_snapshots and _progress_bytes(settings, there["links"]) > METADATA_BYTES:
+        yield (
+            "the offsets of this site's links may outgrow Kafka's offset.metadata.max.bytes, which stops the site: "
+            f"{settings.topic('links')} needs cleanup.policy=compact and the ACL DescribeConfigs"
+        )
+
+
+def _progress_bytes(settings: SiteSettings, partitions: int) -> int:
+    """The size of a busy site's progress, if each link has so many partitions."""
+    progress, large = Progress(), 10**12
+    for site in settings.neighbours:
+        progress.positions[f"{site} {'topic id':22}"] = dict.fromkeys(range(partitions), large)
+        progress.counts.update({f"from {site}": large, f"to {site}": large})
+    return len(progress.said())
+
+
+def _expires(topic: str, config: Mapping[str, str]) -> str:
+    return (
+        f"the topic {topic} has cleanup.policy={config['cleanup.policy']}, so retention would delete subscriptions: "
+        f"run `kafka-configs.sh --bootstrap-server SERVER --alter --topic {topic} --add-config cleanup.policy=compact`"
+    )
+
+
+def _links(settings: SiteSettings) -> list[str]:
+    return [f"link.{site}" for site in settings.neighbours]
+
+
+def _partition_counts(settings: SiteSettings) -> dict[str, int]:
+    """Of each of the site's topics that exists, by its name without the `topics` pattern."""
+    there = clients.admin(settings.cluster()).list_topics(timeout=clients.WAIT_S).topics
+    names = {kind: settings.topic(kind) for kind in (*TOPICS, *_links(settings))}
+    return {kind: len(there[topic].partitions) for kind, topic in names.items() if topic in there}
+
+
+def _refuse(problems: list[str]) -> None:
+    if problems:
+        raise SettingsError("\n".join(problems))

@@ -7,13 +7,17 @@ anything; names of producers that belong to partitions undo at once what a worke
 from __future__ import annotations
 
 import threading
-from collections import Counter
+import time
+from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 
 from sardonyx.broker import Broker
+from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaException, TopicPartition
+from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
+from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.links import Ends, Link
 from sardonyx.routing.kafka.outbox import Outbox, committed, next_size, route
 from sardonyx.routing.kafka.progress import Progress
@@ -27,6 +31,12 @@ __all__ = ["Worker"]
 
 POLL_S = 0.005
 """How long to wait for documents of this site before looking at the links."""
+HOLDING_POLL_S = 0.001
+"""The same while a link is about to hand over records."""
+IDLE_S = 1.0
+"""After so long without documents, offsets move past transaction markers, whose deletion would look like a loss."""
+LAG_S = 0.5
+"""How often the lag is computed."""
 AGAIN_S = 1.0
 """How long to wait before joining the group again after an error."""
 
@@ -50,20 +60,29 @@ class Worker:
         self._stop.set()
 
     def run(self) -> None:
-        """Route documents until `stop` is called."""
+        """Route documents until `stop` is called.
+
+        Raises `SettingsError` for unsafe topics, and if another worker takes over this one's `group.instance.id`.
+        """
         require_topics(self.settings)
+        catalog = Catalog(self.settings)
+        watch = TopicWatch(catalog, self.settings.own_topics())
         self.control.start()
         LOG.info(
             "%s: started, waits for partitions; a dead worker's are free after session.timeout.ms", self.settings.site
         )
         try:
             while not self._stop.is_set():
-                membership = _Membership(self)
+                membership = _Membership(self, catalog)
                 try:
                     while not self._stop.is_set():
                         self.control.check()
+                        if topics := watch.recreated():
+                            raise recreated_error(topics)
                         membership.step()
+                    membership.flush()
                 except KafkaException as error:
+                    self._check_fenced(error.args[0])
                     LOG.warning("%s: %s; joining again", self.settings.site, error.args[0].str())
                     self._stop.wait(AGAIN_S)
                 finally:
@@ -71,11 +90,24 @@ class Worker:
         finally:
             self.control.close()
 
+    def _check_fenced(self, error: KafkaError) -> None:
+        """Joining again would fence the other worker in turn, forever."""
+        # A consumer reports it as a fatal error, with the cause in its text only.
+        if (
+            error.code() == KafkaError.FENCED_INSTANCE_ID
+            or KafkaError(KafkaError.FENCED_INSTANCE_ID).str() in error.str()
+        ):
+            raise SettingsError(
+                f"another worker of {self.settings.site} has joined with the same group.instance.id: give each worker "
+                "its own, for example `group.instance.id: ${WORKER_ID}`"
+            )
+
 
 class _Membership:
     """What a worker has while it is a member of its group; after any error it is made anew."""
 
-    def __init__(self, worker: Worker) -> None:
+    def __init__(self, worker: Worker, catalog: Catalog) -> None:
+        self._catalog = catalog
         self._worker = worker
         self._settings = settings = worker.settings
         self._documents, self._tokens = settings.topic("documents"), settings.topic("links")
@@ -83,14 +115,18 @@ class _Membership:
         self._gained: list[TopicPartition] | None = None
         """What the group has given to this worker since it last looked; None: nothing has changed."""
         self._most = 1
-        """Documents that the next transaction takes of each source: fewer where very many subscriptions want each."""
-        self._token_count = 1
-        self._parts: dict[int, Progress] = {}
-        """What is committed for each partition of `links` that this worker has."""
-        self._before: Mapping[str, Mapping[int, int]] = {}
-        """How far links were read when this worker got its partitions. Spark, and workers that shared them out in
-        another way, have written it to other partitions of `links`."""
-        self._links = {site: Link(settings, site) for site in settings.neighbours}
+        """Documents that the next transaction takes from here, and from links: fewer where each has many results."""
+        self._ledger: Ledger | None = None
+        self._seats: list[int] = []
+        """This worker's partitions of `links`."""
+        self._topic_id = ""
+        """The id of `documents` when its partitions were assigned."""
+        self._offsets: dict[int, int] = {}
+        """The committed offsets of `documents`."""
+        self._positions: dict[str, dict[int, int]] = {}
+        """The committed offsets of this worker's partitions of each link."""
+        self._flush_at = self._lag_at = 0.0
+        self._links = deque(Link(settings, site, catalog) for site in settings.neighbours)
         self._reader = clients.consumer(settings.cluster(), settings.group, enable_partition_eof=True)
         self._ends = Ends(self._reader)
         self._reader.subscribe([self._documents, self._tokens], on_assign=self._gain, on_revoke=self._lose)
@@ -98,8 +134,7 @@ class _Membership:
     def close(self) -> None:
         self._reader.close()
         self._lose()
-        for link in self._links.values():
-            link.close()
+        clients.concurrently(Link.close, self._links)
 
     def _gain(self, reader: Consumer, partitions: list[TopicPartition]) -> None:
         """Read nothing yet: the call that tells of this may return what came before it, too."""
@@ -109,43 +144,60 @@ class _Membership:
     def _lose(self, *_: object) -> None:
         """What was taken and is not committed belongs to others now."""
         self._gained = []
-        self._parts.clear()
+        self._positions = {}
         self._ends.forget()
         self._worker.control.leads = False
-        for link in self._links.values():
+        for link in self._links:
             link.stop()
 
     def step(self) -> None:
         """Take what has arrived, and commit what comes of it."""
-        first = self._reader.poll(POLL_S)
+        first = self._reader.poll(HOLDING_POLL_S if any(link.is_holding for link in self._links) else POLL_S)
         messages = [] if first is None else [first, *self._reader.consume(self._most, 0)]
         if self._gained is not None:
+            for message in messages:
+                if (error := message.error()) is not None and error.code() == KafkaError._FATAL:
+                    raise KafkaException(error)
             gained, self._gained = self._gained, None
             self._begin(gained)
             return
-        arrived = {None: self._ends.records(messages)} | {
-            site: link.take(self._most, self._read_of(link)) for site, link in self._links.items()
-        }
-        if any(arrived.values()):
-            self._worker.lag = self._waiting(arrived)  # it stays so if they cannot be committed
-            self._commit(arrived)
-        for link in self._links.values():
-            link.tell(self._read_of(link))
-        self._worker.lag = self._waiting({})
+        received = self._ends.records(messages) + self._from_links()
+        if received:
+            try:
+                self._commit(received)
+            except KafkaException:
+                self._worker.lag = self._waiting(received)
+                raise
+        now = time.monotonic()
+        if now >= self._flush_at:
+            self.flush()
+        if now >= self._lag_at:
+            self._lag_at = now + LAG_S
+            self._worker.lag = self._waiting([])
+            for link in self._links:
+                link.tell(self._positions.get(link.name, {}))
 
-    def _waiting(self, taken: Mapping[str | None, list[Received]]) -> dict[str, int]:
+    def flush(self) -> None:
+        """Commit offsets that have advanced without documents."""
+        if self._ledger is not None:
+            self._commit([])
+
+    def _from_links(self) -> list[Received]:
+        """Links take turns, so that the size of a transaction does not grow with their number."""
+        received: list[Received] = []
+        for _ in range(len(self._links)):
+            link = self._links[0]
+            self._links.rotate(-1)
+            received += link.take(self._most, self._positions.get(link.name, {}))
+            if len(received) >= self._most:
+                break
+        return received
+
+    def _waiting(self, taken: list[Received]) -> dict[str, int]:
         """How many documents wait, with those that are taken and not committed."""
-        ends = {None: self._ends} | {site: link.ends for site, link in self._links.items()}
-        return {site or "here": end.lag() + len(taken.get(site, ())) for site, end in ends.items()}
-
-    def _read_of(self, link: Link) -> dict[int, int]:
-        """How far the partitions of a link that are this worker's have been read, by whomever."""
-        found: dict[int, int] = {}
-        for positions in (self._before, *(part.positions for part in self._parts.values())):
-            for number, offset in positions.get(link.name, {}).items():
-                if number % self._token_count in self._parts:
-                    found[number] = max(offset, found.get(number, 0))
-        return found
+        counts = Counter(one.neighbour for one in taken)
+        ends = {None: self._ends} | {link.neighbour: link.ends for link in self._links}
+        return {site or "here": end.lag() + counts[site] for site, end in ends.items()}
 
     def _begin(self, partitions: list[TopicPartition]) -> None:
         """Undo what former owners of the partitions left open, and go on where they were."""
@@ -154,54 +206,68 @@ class _Membership:
         if not mine:
             return
         group = self._settings.group
-        seats = [number for topic, number in mine if topic == self._tokens]
+        self._seats = seats = [number for topic, number in mine if topic == self._tokens]
         names = [f"{group}-{number}" for number in seats] or [f"{group}-documents-{number}" for _, number in mine]
         self._outbox = Outbox(self._settings, names)
-        self._token_count = len(reader.list_topics(self._tokens, clients.WAIT_S).topics[self._tokens].partitions)
-        tokens = committed(reader, self._tokens, range(self._token_count))
-        every = {number: Progress.read(place.metadata) for number, place in tokens.items()}
-        self._parts = {number: every[number] for topic, number in mine if topic == self._tokens}
-        self._before = positions = Progress.total(every.values()).positions
-        count, parts = self._token_count, frozenset(self._parts)
-        for link in self._links.values():
-            link.start(lambda number: number % count in parts, positions)
-        read = committed(reader, self._documents, [number for topic, number in mine if topic == self._documents])
-        offsets = {number: place.offset if place.offset >= 0 else None for number, place in read.items()}
-        places = clients.resume(reader, self._documents, offsets)
-        reader.assign([*places, *(TopicPartition(self._tokens, number, 0) for number in self._parts)])
-        self._worker.control.leads = 0 in self._parts
-        shown = ", ".join(str(number) for topic, number in mine if topic == self._documents)
+        self._ledger = Ledger(self._settings, reader)
+        count = self._ledger.partitions
+        # Of all partitions of `links`: Spark, and workers with another partition count, have written to other ones.
+        positions = self._ledger.total().positions
+        self._positions = {
+            link: {number: offset for number, offset in offsets.items() if number % count in seats}
+            for link, offsets in positions.items()
+        }
+        for link in self._links:
+            link.start(lambda number: number % count in seats, positions)
+        numbers = [number for topic, number in mine if topic == self._documents]
+        self._topic_id, _ = self._catalog.describe(self._documents)
+        self._offsets = document_offsets(committed(reader, self._documents, numbers), self._topic_id)
+        reader.assign(
+            clients.resume(reader, self._documents, {number: self._offsets.get(number) for number in numbers})
+        )
+        self._worker.control.leads = 0 in seats
+        shown = ", ".join(map(str, numbers))
         known = f"{len(self._worker.router.broker):,}"
         LOG.info("%s: partitions %s of documents; subscriptions: %s", self._settings.site, shown or "none", known)
 
-    def _commit(self, arrived: Mapping[str | None, list[Received]]) -> None:
+    def _commit(self, received: list[Received]) -> None:
         """Route documents and commit all that comes of them, with what was read."""
-        counts: Counter[str] = Counter()
-        reached: dict[int, dict[str, dict[int, int]]] = {}
-        for site, received in arrived.items():
-            counts[f"from {site or 'here'}"] += len(received)
-            if site is not None:
-                for one in received:
-                    part = reached.setdefault(one.partition % self._token_count, {})
-                    part.setdefault(self._links[site].name, {})[one.partition] = one.offset + 1
-        offsets = {one.partition: one.offset + 1 for one in arrived[None]}
+        outbox, ledger = self._outbox, self._ledger
+        assert outbox is not None, "documents come after partitions"
+        assert ledger is not None
+        self._flush_at = time.monotonic() + IDLE_S
+        offsets = _advance(self._offsets, self._ends)
+        steps: defaultdict[int, Progress] = defaultdict(Progress)
+        for link in self._links:
+            if link.ends.uncommitted:
+                for number, offset in _advance(self._positions.setdefault(link.name, {}), link.ends).items():
+                    steps[number % ledger.partitions].positions.setdefault(link.name, {})[number] = offset
+        if not (received or offsets or steps):
+            return
         # Counts belong to one partition, whichever it is.
-        first = min(self._parts, default=None)
-        if first is not None:
-            reached.setdefault(first, {})
-        parts: dict[int, Progress] = {}
+        counted = steps[self._seats[0]] if self._seats else Progress()
+        origins = Counter(one.neighbour for one in received)
+        read = Counter({f"from {site or 'here'}": count for site, count in origins.items()})
+        confirmations = self._catalog.request([self._documents]) if offsets else {}
 
         def places(written: Counter[str]) -> list[TopicPartition]:
-            counts.update(written)
-            for number, read in reached.items():
-                parts[number] = self._parts[number].moved(read, counts if number == first else {})
-            read_here = [TopicPartition(self._documents, number, after) for number, after in offsets.items()]
-            return read_here + [TopicPartition(self._tokens, number, 0, part.said()) for number, part in parts.items()]
+            if any(str(found.result().topic_id) != self._topic_id for found in confirmations.values()):
+                raise recreated_error([self._documents])
+            counted.counts = read + written
+            here = [TopicPartition(self._documents, number, after, self._topic_id) for number, after in offsets.items()]
+            return here + [ledger.stage(number, step, outbox.snapshot) for number, step in steps.items()]
 
-        assert self._outbox is not None, "documents come after partitions"
-        received = [one for some in arrived.values() for one in some]
-        records = route(self._worker.router, received, self._worker.control.sources)
-        self._outbox.commit(records, self._reader, places)
-        self._most = next_size(len(received), len(records))
-        self._parts |= parts
-        self._worker.progress = self._worker.progress.moved({}, counts)
+        records = route(self._worker.router, received, self._worker.control.sources) if received else []
+        outbox.commit(records, self._reader, places)
+        ledger.accept()
+        if received:
+            self._most = next_size(len(received), len(records))
+        self._worker.progress = self._worker.progress.moved({}, counted.counts)
+
+
+def _advance(offsets: dict[int, int], ends: Ends) -> dict[int, int]:
+    """Move `offsets` to where a consumer is, and return those that changed. A failed commit discards both."""
+    changed = {number: offset for number, offset in ends.uncommitted.items() if offset != offsets.get(number, 0)}
+    ends.uncommitted.clear()
+    offsets |= changed
+    return changed

@@ -1,0 +1,69 @@
+"""The checkpoint folder of a site on Spark: whose it is, and where the next query begins."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from sardonyx.errors import SettingsError
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
+from sardonyx.spark.route_checkpoint import SiteCheckpoint
+from sardonyx.spark.routing import SparkRunner
+
+SITE = SiteSettings(site="a", clusters={"a": {}})
+
+
+def write(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def log(*sources: object) -> str:
+    return "\n".join(["v1", "{}", *map(json.dumps, sources)])
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"offsets/0": log({"logOffset": 0})},
+        {"offsets/0": log({"documents": {"0": 5}}), "commits/0": "v1"},
+        {"population/index-1-ab.sdx": ""},
+        {"sardonyx-site.json": '{"site": "b"}'},
+    ],
+)
+def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, files: dict[str, str]) -> None:
+    write(tmp_path, files)
+    before = set(tmp_path.rglob("*"))
+    with pytest.raises(SettingsError, match="its own folder"):
+        SparkRunner(SITE, tmp_path)
+    assert set(tmp_path.rglob("*")) == before
+
+
+def test_a_uri_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(SettingsError, match="is a URI"):
+        SparkRunner(SITE, Path("s3a://bucket/state"))
+    with pytest.raises(SettingsError, match="is a URI"):
+        KafkaWriter("s3a://bucket/state", "alerts", {})
+    assert not list(tmp_path.iterdir())
+
+
+def test_the_next_query_begins_after_the_last_committed_batch(tmp_path: Path) -> None:
+    def position(committed: int) -> object:
+        return SiteCheckpoint(tmp_path, SITE).position({}, {checkpoint_id(tmp_path): committed})
+
+    write(tmp_path, {"sardonyx-query-1/notes.txt": "not ours"})
+    folder = SiteCheckpoint(tmp_path, SITE).begin(7, {"here x": {0: 1}, "b y": {0: 2}})
+    assert position(6) == (7, {"here x": {0: 1}, "b y": {0: 2}})
+    write(folder, {"offsets/0": log({"documents": {0: 3}}, {"link.a": {0: 4}}), "commits/0": "v1"})
+    write(folder, {"offsets/1": 'v2\n{}\n1:{"link.a":{"0":6}}\n0:{"documents":{"0":5}}'})
+    assert position(6) == position(7) == (8, {"here x": {0: 3}, "b y": {0: 4}})
+    assert position(8) == (9, {"here x": {0: 5}, "b y": {0: 6}}), "Kafka has committed it, and Spark has not"
+    assert position(12) == (13, {}), "Spark's log is lost"
+    SiteCheckpoint(tmp_path, SITE).begin(13, {})
+    assert not folder.exists()
+    assert (tmp_path / "sardonyx-query-1" / "notes.txt").exists()
