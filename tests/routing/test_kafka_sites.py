@@ -290,11 +290,10 @@ def test_sites_that_begin_one_after_the_other(
             until(lambda: len(sites.heard("a")) == 3, "documents still go on")
 
 
-def test_a_kafka_that_does_not_answer_is_named_at_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_kafka_that_does_not_answer_is_named_at_once(caplog: pytest.LogCaptureFixture, refusing_address: str) -> None:
     """With the reason, before anybody waits for it."""
-    address = f"127.0.0.1:{kafka.free_port()}"
-    clients.tell_if_silent({"bootstrap.servers": address}, "london")
-    assert f"the Kafka of london does not answer at {address}" in caplog.text
+    clients.tell_if_silent({"bootstrap.servers": refusing_address}, "london")
+    assert f"the Kafka of london does not answer at {refusing_address}" in caplog.text
     assert "Connection refused" in caplog.text
 
 

@@ -86,7 +86,7 @@ class KafkaWriter:
                 clients.commit_with(producer, self._group, [TopicPartition(self._topic, 0, batch_id + 1)])
         except KafkaException as failure:
             error = failure.args[0]
-            if error.code() not in (KafkaError._FENCED, KafkaError._FATAL, KafkaError.INVALID_PRODUCER_EPOCH):
+            if error.code() not in clients.FENCED:
                 raise
             text = (
                 f"{error.str()}. Either sending batch {batch_id} took longer than transaction.timeout.ms, which the "

@@ -207,8 +207,10 @@ class SparkRunner:
     def _recoverable(self) -> str | None:
         """Why the query failed, if a new one can go on. Raises the error of a batch that is not such a case."""
         failure = self._failure
-        if isinstance(failure, KafkaException) and not failure.args[0].fatal():
-            return str(failure.args[0].str())
+        if isinstance(failure, KafkaException):
+            error = failure.args[0]
+            if not error.fatal() and error.code() not in clients.FENCED:  # two runners would fence each other forever
+                return str(error.str())
         if failure is not None:
             raise failure
         _, read = self._position()

@@ -34,6 +34,7 @@ except ModuleNotFoundError as error:
 __all__ = [
     "COMPRESSION",
     "DENIED",
+    "FENCED",
     "LOG",
     "OFFSET_BEGINNING",
     "WAIT_S",
@@ -115,6 +116,9 @@ COMPRESSION: Mapping[str, Any] = {"compression.type": "zstd", "compression.level
 
 DENIED = (KafkaError.GROUP_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED)
 """The errors for a missing ACL on a group or topic."""
+
+FENCED = (KafkaError._FENCED, KafkaError._FATAL, KafkaError.PRODUCER_FENCED, KafkaError.INVALID_PRODUCER_EPOCH)
+"""The errors of a producer whose transactional id was taken over, or whose transaction has timed out."""
 
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
