@@ -59,7 +59,7 @@ _logger = logging.getLogger("sardonyx")
 
 
 class Service(Queries):
-    """One store with its subscriptions in memory. What is no coroutine may be called from any thread.
+    """One store with its subscriptions in memory. Its synchronous methods are thread-safe.
 
     >>> import tempfile
     >>> async def example(folder):
@@ -357,7 +357,7 @@ class Service(Queries):
 
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
-        await asyncio.to_thread(match_waiting, self.store, self.population.select)
+        await asyncio.to_thread(match_waiting, self.store, self.population.select, self.settings.broker)
         self.log.look()
 
     async def watch(self, *, learnt: bool = False) -> None:

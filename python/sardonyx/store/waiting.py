@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -12,6 +13,7 @@ import sqlalchemy as sa
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
+from sardonyx.settings import BrokerSettings
 from sardonyx.store import bulk, tables
 from sardonyx.store.documents import write_news
 from sardonyx.store.store import Store
@@ -26,6 +28,8 @@ _ROWS = 100_000
 _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
+
+_log = logging.getLogger("sardonyx")
 
 
 class _Delayed(NamedTuple):
@@ -49,13 +53,13 @@ Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Chooses among the subscriptions that a document satisfies those that are notified."""
 
 
-def match_waiting(store: Store, select: Select | None = None) -> PublishReport:
+def match_waiting(store: Store, select: Select | None = None, settings: BrokerSettings | None = None) -> PublishReport:
     """Make the notifications of subscriptions with a delay, for all documents since the last time.
 
     Does nothing while no document has waited for the shortest delay yet, so it may be called often, and by several
     processes. The notifications are those that the subscriptions would have had without a delay: of a subscription that
     was changed or removed meanwhile, the documents before count as well. If it is interrupted, the next call goes on.
-    With `select` only the subscriptions that it chooses are notified.
+    With `select` only the subscriptions that it chooses are notified. `settings` are those of the broker that matches.
 
     >>> from sardonyx import Broker
     >>> with Store() as store:
@@ -70,7 +74,7 @@ def match_waiting(store: Store, select: Select | None = None) -> PublishReport:
             return PublishReport((), (), 0)
         columns = (waiting.document, waiting.first_version, waiting.last_version)
         rows = [_Waiting(*row) for row in connection.execute(sa.select(*columns).order_by(waiting.document))]
-        broker, delayed = _subscriptions(connection, min(row.first_version for row in rows))
+        broker, delayed = _subscriptions(connection, min(row.first_version for row in rows), settings)
     notifications: list[Notification] = []
     letters: list[DeadLetter] = []
     documents = 0
@@ -100,7 +104,9 @@ def _is_due(connection: sa.Connection) -> sa.ColumnElement[bool]:
     return sa.or_(due_at <= now, due_at > now + timedelta(seconds=longest))
 
 
-def _subscriptions(connection: sa.Connection, since: int) -> tuple[Broker, list[_Delayed]]:
+def _subscriptions(
+    connection: sa.Connection, since: int, settings: BrokerSettings | None
+) -> tuple[Broker, list[_Delayed]]:
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     asked = sa.union_all(
@@ -111,13 +117,15 @@ def _subscriptions(connection: sa.Connection, since: int) -> tuple[Broker, list[
             *(former[name] for name in SCHEMA.names), former.version, former.until_version, former.endpoint
         ).where(former.until_version > since),
     )
-    broker, delayed = Broker(), list[_Delayed]()
+    broker, delayed = Broker(settings), list[_Delayed]()
     with connection.execution_options(yield_per=_ROWS).execute(asked) as found:
         for part in found.partitions():
             first = len(delayed)
             delayed += [_Delayed(name, version, until, endpoint) for name, *_, version, until, endpoint in part]
             rows = [(str(first + place), *fields[1:-3]) for place, fields in enumerate(part)]
-            broker.register_many(bulk.as_table(rows, SCHEMA))
+            for letter in broker.register_many(bulk.as_table(rows, SCHEMA)).refused:
+                name = delayed[int(letter.subscription_id or 0)].subscription_id
+                _log.warning("a subscription is not matched: %s", replace(letter, subscription_id=name))
     return broker, delayed
 
 
