@@ -35,7 +35,9 @@ _OBJECTS = {
         SELECT o.kind, n.nspname, o.name, o.definition FROM (
             SELECT CASE relkind WHEN 'r' THEN 'table' ELSE 'relation' END, relnamespace, relname,
                 concat(oid, relacl, relnatts, relhastriggers, relhasindex, pg_get_viewdef(oid)) FROM pg_class
+            WHERE oid >= 16384  -- not built in
             UNION ALL SELECT 'function', pronamespace, proname, concat(oid, proacl, proconfig, prosrc) FROM pg_proc
+            WHERE oid >= 16384
             UNION ALL SELECT 'type', typnamespace, typname, oid::text FROM pg_type WHERE typtype IN ('d', 'e')
             UNION ALL SELECT 'schema', oid, nspname, nspacl::text FROM pg_namespace
             UNION ALL SELECT 'trigger', relnamespace, tgname, pg_get_triggerdef(t.oid)
