@@ -73,6 +73,13 @@ def test_a_stream_reports_in_the_callers_thread_and_counts_empty_files(spark) ->
     assert [row.document_id for row in api.read_dead_letters(spark, "out").collect()] == ["empty one.xml"]
 
 
+def test_ids_below_a_path_with_escaped_wildcards(spark) -> None:
+    Path("inbox/empty.xml").touch()
+    Path("inbox").rename("in [x]")
+    documents = api.read_documents(spark, api.SourceConfig("files", r"in \[x\]/*.xml"))
+    assert sorted(row.document_id for row in documents.collect()) == ["a.xml", "empty.xml"]
+
+
 def test_old_flags(spark) -> None:
     Path("in.jsonl").write_text(json.dumps({"document_id": "m", "payload": ORDER}) + "\nno JSON\n")
     result = CliRunner().invoke(main, "run --source in.jsonl --source-kind jsonl -s alerts.yaml --sink out --json")

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from pyspark.errors import AnalysisException
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.compat.spark_config import SourceConfig
@@ -54,6 +55,13 @@ def _located(source: SourceConfig) -> str:
     return source.path if uri_scheme(source.path) else os.path.abspath(source.path)
 
 
+def _relative(name: Column, source: SourceConfig) -> Column:
+    """Ids were relative also below a path with escaped wildcards, where today's are absolute."""
+    root = re.sub(r"\\(.)", r"\1", re.sub(r"/[^/]*(?<!\\)[*?\[{].*", "", _located(source)))
+    root = root if os.path.isdir(root) else os.path.dirname(root)
+    return sf.regexp_replace(name, f"^(?:file:(?://)?)?{re.escape(root)}/", "")
+
+
 def _empty(spark: SparkSession, source: SourceConfig, uris: Iterable[str]) -> DataFrame | None:
     paths = [unquote(urlsplit(uri).path) for uri in uris if uri.startswith("file:")]
     rows = [
@@ -62,7 +70,7 @@ def _empty(spark: SparkSession, source: SourceConfig, uris: Iterable[str]) -> Da
     if not rows or source.kind not in ("files", "records"):
         return None
     name = sf.concat(_below("document_id", _located(source)), sf.lit("#0" if source.record else ""))
-    return spark.createDataFrame(rows, _COLUMNS.format("binary")).withColumn("document_id", name)
+    return spark.createDataFrame(rows, _COLUMNS.format("binary")).withColumn("document_id", _relative(name, source))
 
 
 def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Collection[str], streaming: bool) -> Any:
@@ -73,7 +81,8 @@ def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Co
         settings = PipelineSettings(source=today, subscriptions="", checkpoint=checkpoint, limits=given_limits(limits))
         files = source_documents(spark, settings)
         error = sf.expr("to_json(error)" if "error" in files.columns else "string(null)")
-        return files.withColumn("source_error", error).drop("error")
+        name = _relative(sf.col("document_id"), source)
+        return files.withColumns({"document_id": name, "source_error": error}).drop("error")
     reader: Any = (spark.readStream if streaming else spark.read).options(**today.options)
     stream = sf.coalesce(sf.col("stream").cast("string"), sf.lit(source.stream))
     if source.kind == "parquet":
@@ -91,7 +100,9 @@ def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Co
     )
     of_file = sf.when(stream.isin(*dated), None).otherwise(sf.col("_metadata.file_modification_time"))
     return lines.select(
-        sf.coalesce(sf.expr("if(source_error IS NULL, document_id, null)"), unnamed).alias("document_id"),
+        sf.coalesce(sf.expr("if(source_error IS NULL, document_id, null)"), _relative(unnamed, source)).alias(
+            "document_id"
+        ),
         "payload",
         stream.alias("stream"),
         sf.coalesce("timestamp", of_file).alias("timestamp"),
