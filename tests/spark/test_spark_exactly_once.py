@@ -165,3 +165,38 @@ def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
     command = [sys.executable, "-c", START + DELTA + NEW_CHECKPOINT, str(tmp_path), ""]
     done = subprocess.run(command, capture_output=True, text=True, env=environment)
     assert done.stdout.endswith("2 2 refused 4\n"), done.stderr[-3000:]
+
+
+INTO_KAFKA = """
+from sardonyx.spark import PipelineSettings, run_pipeline
+from sardonyx.spark.routing import CONNECTOR
+
+options = {"kafka.bootstrap.servers": servers}
+sink = {"format": "kafka", "options": options | {"topic": "results"}}
+places = {"source": f"{folder}/in", "subscriptions": f"{folder}/copy.xq", "checkpoint": f"{folder}/state"}
+run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places))
+for record in SparkSession.active().read.format("kafka").options(**options, subscribe="results").load().collect():
+    print(record.value.decode())
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_result_too_large_for_kafka_is_a_dead_letter(tmp_path):
+    from confluent_kafka.admin import AdminClient, NewTopic
+
+    for name, size in (("fits", 2**20 - 400), ("large", 2**20)):
+        drop(tmp_path / "in", name, f"<a>{'x' * size}</a>")
+    drop(tmp_path, "copy.xq", "<r>{/a}</r>")
+    (tmp_path / "kafka").mkdir()
+    with kafka.running(tmp_path / "kafka") as servers:
+        admin = AdminClient({"bootstrap.servers": servers})
+        admin.create_topics([NewTopic("results", 1, 1)])["results"].result(30)
+        command = [sys.executable, "-c", START + INTO_KAFKA, str(tmp_path), servers]
+        done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr[-3000:]
+    rows = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
+    found = sorted((row["document_id"], "result" in row, row.get("error", {}).get("kind")) for row in rows)
+    assert found == [("fits", True, None), ("large", False, "limit")]
+    assert "starts at batch 0" in done.stderr

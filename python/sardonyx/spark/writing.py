@@ -23,6 +23,11 @@ __all__ = ["Sink", "open_sink"]
 _BATCH = re.compile(r"batch_id=(\d+)")
 _TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
+_KAFKA_REQUEST_BYTES = 1024 * 1024
+"""The default of the producer's `max.request.size`."""
+_KAFKA_OVERHEAD_BYTES = 128
+_KAFKA_ID_CHARACTERS = 1024
+"""What the dead letter for an oversized record keeps of each id."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -73,7 +78,7 @@ class Sink:
         if sink.format == "console":
             results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
             return
-        writer = (_as_messages(results) if sink.format == "kafka" else results).write
+        writer = (_as_messages(results, sink.options) if sink.format == "kafka" else results).write
         if self._checkpoint is not None:
             writer = writer.mode("append")
             if sink.format == "delta":
@@ -151,7 +156,20 @@ class _BatchDirectories(Sink):
         self._directory.write(f"batch_id={batch_id}/_manifest.json", json.dumps(manifest))
 
 
-def _as_messages(results: DataFrame) -> DataFrame:
-    """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value."""
-    key = sf.coalesce("notification_id", "document_id")
-    return results.select(key.alias("key"), sf.to_json(sf.struct("*"), {"ignoreNullFields": "true"}).alias("value"))
+def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
+    """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value.
+
+    A record that the producer would reject for its size, on every retry of the batch, becomes a dead letter.
+    """
+    limit = int(options.get("kafka.max.request.size", _KAFKA_REQUEST_BYTES))
+    message = f"the record exceeds {limit} bytes: raise kafka.max.request.size and the topic's max.message.bytes"
+    error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
+    ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
+    value, letter = (sf.to_json(row, {"ignoreNullFields": "true"}) for row in (sf.struct("*"), sf.struct(*ids, error)))
+    records = results.select("*", sf.coalesce("notification_id", "document_id").alias("key"), value.alias("value"))
+    size = sf.coalesce(sf.octet_length("key"), sf.lit(0)) + sf.octet_length("value")
+    fits = size <= limit - _KAFKA_OVERHEAD_BYTES
+    return records.select(
+        sf.when(fits, sf.col("key")).otherwise(ids[0]).alias("key"),
+        sf.when(fits, sf.col("value")).otherwise(letter).alias("value"),
+    )
