@@ -139,11 +139,13 @@ NEW_CHECKPOINT = """
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
 
+counted = []
+
 def run(checkpoint, **more):
     sink = {"format": "delta", "path": f"{folder}/out"}
     places = {"source": f"{folder}/in", "subscriptions": f"{folder}/s.txt", "checkpoint": f"{folder}/{checkpoint}"}
     try:
-        run_pipeline(PipelineSettings(sink=sink, **places, **more))
+        run_pipeline(PipelineSettings(sink=sink, **places, **more), lambda batch: counted.append(batch.counts))
     except SettingsError as error:
         return "has rows already" in str(error) and "refused"
     return spark.read.load(sink["path"], "delta").count()
@@ -151,7 +153,7 @@ def run(checkpoint, **more):
 first = run("first")
 for commit in Path(folder, "first", "commits").iterdir():
     commit.unlink()
-print(first, run("first"), run("second"), run("second", allow_state_loss=True))
+print(first, run("first"), run("second"), run("second", allow_state_loss=True), [c["documents"] for c in counted])
 """
 
 
@@ -164,7 +166,7 @@ def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
     environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
     command = [sys.executable, "-c", START + DELTA + NEW_CHECKPOINT, str(tmp_path), ""]
     done = subprocess.run(command, capture_output=True, text=True, env=environment)
-    assert done.stdout.endswith("2 2 refused 4\n"), done.stderr[-3000:]
+    assert done.stdout.endswith("2 2 refused 4 [2, 2, 2]\n"), done.stderr[-3000:]
 
 
 INTO_KAFKA = """

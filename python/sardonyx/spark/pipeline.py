@@ -36,6 +36,9 @@ __all__ = ["BatchReport", "result_rows", "run_pipeline"]
 POLL_S = 0.2
 """How often the caller's thread looks for the end and for Ctrl-C."""
 
+OBSERVATION_WAIT_S = 2.0
+"""How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
+
 
 @dataclass(frozen=True, slots=True)
 class BatchReport:
@@ -152,6 +155,7 @@ def _run_stream(
         results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
+        _ensure_observed(results, counts)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
@@ -185,6 +189,17 @@ def _run_stream(
             query.stop()
 
     _interruptible(query.awaitTermination, stop, hooks.poll)
+
+
+def _ensure_observed(results: DataFrame, counts: Observation) -> None:
+    """Evaluate the results if the sink did not: Delta skips a replayed batch, and `counts.get` would block forever."""
+    assert counts._jo is not None
+    observed, deadline = counts._jo.future(), time.monotonic() + OBSERVATION_WAIT_S
+    while not observed.isCompleted():
+        if time.monotonic() > deadline:
+            results.write.save(format="noop", mode="append")
+            return
+        time.sleep(0.005)
 
 
 def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:
