@@ -179,3 +179,43 @@ def test_two_services_in_two_schemas_behind_pgbouncer(
 
     with pooled(database) as url:
         asyncio.run(run(url))
+
+
+def test_a_sequence_with_a_cache_is_refused(database: str, tmp_path: Path) -> None:
+    """Delivery would skip the numbers that a session has cached."""
+    Store(database, schema="own").close()
+    sql(database, "ALTER SEQUENCE own.notification_number_seq CACHE 20")
+    with pytest.raises(SettingsError, match=r"ALTER SEQUENCE own\.notification_number_seq CACHE 1"):
+        make(tmp_path, store=database, schema="own")
+
+
+def test_a_changed_schema_is_reported(database: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    for schema in (None, "own", "own"):
+        asyncio.run(make(tmp_path, store=database, schema=schema).close())
+    assert [each for each in caplog.messages if "new store" in each] == [
+        "the schema own gets a new store, beside: public"
+    ]
+
+
+def test_a_new_event_stream_has_no_gap(opened: Open, database: str) -> None:
+    """Although retention emptied the log before the service started."""
+    Store(database).close()
+    sql(database, "SELECT setval('notification_number_seq', 9)", "UPDATE store SET deleted_up_to = 9")
+
+    async def run() -> None:
+        async with opened(store=database) as service:
+            after, gap, deleted = await notifications._start(service, None)
+            follower = service.log.follow(after=after, deleted=deleted)
+            assert (await follower.take(waits=False), gap, follower.gap) == ([], None, None)
+
+    asyncio.run(run())
+
+
+def test_the_pooled_claim_outlives_transaction_timeout(database: str, tmp_path: Path) -> None:
+    name = psycopg.conninfo.conninfo_to_dict(database)["dbname"]
+    sql(database, f"ALTER DATABASE {name} SET transaction_timeout = '10min'")
+    with pooled(database) as url, Store(url) as store:
+        claim = Claim(store, tmp_path)
+        timeout = claim._connection.execute("SHOW transaction_timeout").fetchall()
+        claim.release()
+    assert timeout == [("0",)]

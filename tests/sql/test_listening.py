@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import random
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack
+from functools import partial
+from typing import Any
 
 import psycopg
 import pytest
 
+from sardonyx.errors import SettingsError
 from sardonyx.relational import install, listen
 from sardonyx.relational.listening import START
 from sardonyx.store import Store
+from sardonyx.store.horizon import Horizon
 from tests.support.databases import empty_database, sql
 
 
@@ -107,3 +112,51 @@ def test_interleaved_transactions(listener: Listener, database: str) -> None:
     assert len(heard) > 20
     committed = sql(database, "SELECT document_id FROM notification ORDER BY number")
     assert heard + listener.read() == [name for (name,) in committed]
+
+
+def test_a_sequence_that_the_table_does_not_own(listener: Listener, database: str) -> None:
+    """As after rebuilding the table with CREATE TABLE ... LIKE, to partition it."""
+    sql(database, "ALTER SEQUENCE notification_number_seq OWNED BY NONE")
+    with psycopg.connect(database) as slow:
+        slow.execute(insert("slow"))
+        sql(database, insert("fast"))
+        heard = listener.read()
+    assert heard + listener.read() == ["slow", "fast"]
+
+
+def test_a_sequence_with_a_cache(listener: Listener, database: str) -> None:
+    """Each session draws from its own range, so only the order of transactions is safe."""
+    sql(database, insert("a"))
+    assert listener.read() == ["a"]
+    sql(database, "ALTER SEQUENCE notification_number_seq CACHE 20")
+    running = (news.document_id for _, news in listen(listener.store, timeout=10))
+    with psycopg.connect(database, autocommit=True) as early:
+        early.execute(insert("b"))
+        sql(database, insert("c"))
+        assert [next(running) for _ in range(3)] == list("abc")
+        early.execute(insert("d"))
+    assert next(running, None) == "d"
+    with pytest.raises(SettingsError, match="notification_number_seq CACHE 1"):
+        listener.read()
+
+
+def test_overlapping_reads_of_the_horizon(listener: Listener, database: str) -> None:
+    """The thread of a cancelled request runs on; its outdated list of writers must not close a newer gap."""
+    horizon, execute = Horizon(listener.store.namespace), partial(sql, database)
+    with psycopg.connect(database) as slow, ThreadPoolExecutor(1) as pool:
+
+        def leave_gap(name: str) -> None:
+            slow.execute(insert(f"slow {name}"))
+            execute(insert(f"fast {name}"))
+
+        def overtaken(statement: str) -> list[Any]:
+            rows = execute(statement)
+            if not rows:
+                leave_gap("b")
+                wait([pool.submit(horizon.advance, execute)], timeout=1)
+            return rows
+
+        leave_gap("a")
+        assert horizon.advance(execute) == 0
+        slow.commit()
+        assert horizon.advance(overtaken) == 2

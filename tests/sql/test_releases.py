@@ -139,3 +139,46 @@ def test_the_service_delivers_from_its_cursor(installed: str, tmp_path: Path) ->
             assert receiver.documents() == ["o1", "o2", "o3", "o4"]
 
     asyncio.run(run())
+
+
+def test_a_read_only_sqlite_store(tmp_path: Path) -> None:
+    with Store(f"sqlite:///file:{unpack('store.db', tmp_path)}?mode=ro&uri=true") as store:
+        assert [each.notification_id for _, each in store.notifications()] == EXPECTED["sqlite"]
+
+
+def test_the_service_opens_a_backup_as_its_store(tmp_path: Path) -> None:
+    """A backup is not in WAL mode."""
+    path = unpack("store.db", tmp_path)
+    for _ in range(2):
+        sql(path, "PRAGMA journal_mode = delete")
+        asyncio.run(make(tmp_path, store=str(path)).close())
+        assert sql(path, "PRAGMA journal_mode") == [("wal",)]
+
+
+def test_a_foreign_table_with_the_name_of_the_search_index(installed: str, tmp_path: Path) -> None:
+    """The service searches without an index."""
+    sql(installed, "CREATE EXTENSION IF NOT EXISTS pg_trgm", "DROP INDEX IF EXISTS subscription_search")
+    sql(installed, "CREATE TABLE subscription_search AS SELECT 7")
+    service = make(tmp_path, store=installed)
+    found = service.subscriptions("swiss")
+    asyncio.run(service.close())
+    assert [each.subscription.subscription_id for each in found] == ["swiss"]
+    assert sql(installed, "TABLE subscription_search") == [(7,)]
+
+
+def test_an_installation_in_latin1(server: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Only a new one is refused."""
+    url = empty_database(server, "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+    sql(url, unpack("postgresql.sql", tmp_path).read_text())
+    with Store(url) as store:
+        install(store)
+        sql(url, insert("o4"))
+        assert "big" in notified(store)["o4"]
+    assert caplog.text.count("LATIN1") == 1
+
+
+def test_an_installation_whose_functions_were_dropped(installed: str) -> None:
+    sql(installed, "DROP FUNCTION publish_document, tag_path_numbers CASCADE")
+    with Store(installed) as store, closing(Matcher(store)) as matcher:
+        store.register_many([("new", "/new")])
+        assert matcher.match_batch(["<new/>"]).ids() == [["new"]]

@@ -16,6 +16,7 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen
 from sardonyx.service import ServiceSettings
+from sardonyx.service.backup import backup
 from sardonyx.store import Store
 from sardonyx.store.namespace import Lock
 from tests.sql.test_embedded import insert, notified
@@ -73,7 +74,7 @@ def test_invalid_schemas(postgresql_store: Store, database: str) -> None:
 def test_serve_takes_the_schema(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     started: list[ServiceSettings] = []
     monkeypatch.setattr("sardonyx.service.running.run", lambda settings, _: started.append(settings))
-    (tmp_path / "service.yaml").write_text("schema: one\n")
+    (tmp_path / "service.yaml").write_text("store: postgresql:///shop\nschema: one\n")
     for flag in ((), ("--schema", "two")):
         assert CliRunner().invoke(main, ["serve", "--config", str(tmp_path / "service.yaml"), *flag]).exit_code == 0
     assert [settings.schema_name for settings in started] == ["one", "two"]
@@ -143,3 +144,21 @@ def test_through_pgbouncer(database: str, schema: str | None, tmp_path: Path) ->
                 assert waiting.result()[1].document_id == "2"
         assert in_all_sessions(url, "TABLE pg_temp.signature") == [(7,)] * POOL_SIZE
         in_all_sessions(url, "DROP TABLE pg_temp.signature")
+
+
+@pytest.mark.parametrize("name", ["serve", "backup", "restore"])
+def test_a_schema_without_postgresql(name: str, tmp_path: Path) -> None:
+    """All commands refuse it alike, and leave no empty store that would be in the way of `restore`."""
+    Store(tmp_path / "copy.db").close()
+    (tmp_path / "service.yaml").write_text(f"data: {tmp_path / 'data'}\nschema: sardonyx\n")
+    file = [] if name == "serve" else [str(tmp_path / "copy.db")]
+    done = CliRunner().invoke(main, [name, *file, "--config", str(tmp_path / "service.yaml")])
+    assert not (tmp_path / "data").exists()
+    assert done.exit_code == 2 and "needs a PostgreSQL `store`" in done.output
+
+
+def test_backup_names_the_right_tool(database: str, tmp_path: Path) -> None:
+    with pytest.raises(SettingsError, match="pg_dump --schema='\"Shop\"' and pg_restore"):
+        backup(ServiceSettings.read(store=database, schema="Shop"), tmp_path / "copy.db")
+    with pytest.raises(SettingsError, match="sqlite3"):
+        backup(ServiceSettings(store=str(tmp_path / "shop.db")), tmp_path / "copy.db")

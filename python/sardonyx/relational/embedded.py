@@ -18,7 +18,7 @@ __all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_instal
 
 _LOCK_PATHS = (
     "SELECT pg_advisory_xact_lock(substring(prosrc FROM 'lock_shared[(]([0-9]+)')::bigint) "
-    "FROM pg_proc WHERE oid = 'tag_path_numbers(text[])'::regprocedure"
+    "FROM pg_proc WHERE oid = to_regprocedure('tag_path_numbers(text[])')"
 )
 """Waits for transactions that have compared new tag paths with the linear paths, and keeps others from doing so.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from contextlib import closing
 from importlib.resources import files
 
@@ -16,6 +17,8 @@ from sardonyx.store.components import INSTALLATION
 from sardonyx.store.namespace import Lock, Namespace, check_schema_name, literal
 
 __all__ = ["START", "Position", "check_installing", "install", "listen", "statements"]
+
+_log = logging.getLogger("sardonyx")
 
 
 def statements(schema: str | None = None) -> str:
@@ -33,16 +36,22 @@ def _script(namespace: Namespace) -> str:
     return script.replace(":channel", channel).replace(":paths_lock", str(namespace.lock(Lock.PATHS)))
 
 
+def _encoding_problem(catalog: Catalog) -> str | None:
+    ((encoding,),) = catalog.execute("SHOW server_encoding")
+    if encoding == "UTF8":
+        return None
+    return (
+        f"the database has the encoding {encoding}, in which PostgreSQL cannot evaluate XPath on non-ASCII text; "
+        "use a UTF8 database, or match in a process with `Matcher`"
+    )
+
+
 def check_installing(catalog: Catalog) -> None:
     """Raise `SettingsError` unless `install` can work on a database without touching the user's objects."""
     if catalog.dialect != "postgresql":
         raise SettingsError("only PostgreSQL can match documents by itself; this store is in SQLite")
-    ((encoding,),) = catalog.execute("SHOW server_encoding")
-    if encoding != "UTF8":
-        raise SettingsError(
-            f"the database has the encoding {encoding}, in which PostgreSQL cannot evaluate XPath on non-ASCII text; "
-            "use a UTF8 database, or match in a process with `Matcher`"
-        )
+    if (problem := _encoding_problem(catalog)) and not catalog.has(INSTALLATION):
+        raise SettingsError(problem)
     catalog.check(MATCHING)
     catalog.check(INSTALLATION)
     table = catalog.namespace.qualified("notification")
@@ -61,12 +70,14 @@ def install(store: Store) -> None:
     Everything is created in the store's schema. Whoever inserts documents meanwhile waits until it is done. Later
     changes of the subscriptions count after `sardonyx.relational.update`. Safe to call from several threads.
 
-    Raises `SettingsError`, before writing, for a store in SQLite, a database whose encoding is not UTF8, and if an
-    object of the user's has a name that it needs.
+    Raises `SettingsError`, before writing, for a store in SQLite, a first installation in a database that is not UTF8,
+    and if an object of the user's has a name that it needs.
     """
     with closing(connected(store)) as connection:
         with connection.transaction():
             check_installing(connection.catalog)
+            if problem := _encoding_problem(connection.catalog):
+                _log.warning("%s", problem)
         population = Population(store, connection)
         with connection.transaction(writes=True):
             # Nobody may match a document with half-filled tables. Whoever inserts one locks `document` first, too.

@@ -12,7 +12,7 @@ from sardonyx.model import Notification
 from sardonyx.store import Store, engines
 from sardonyx.store.catalog import Catalog
 from sardonyx.store.components import INSTALLATION
-from sardonyx.store.horizon import Horizon
+from sardonyx.store.horizon import Horizon, check_sequence
 from sardonyx.store.namespace import identifier
 from sardonyx.store.store import as_notification
 
@@ -95,7 +95,7 @@ class _Cursor:
 
     A position below `_BY_NUMBER`, as version 0.1 issued them, is in the order of transaction ids. That order waits for
     every older transaction of the server, so it is followed only to the first point at which both orders agree on
-    what was read.
+    what was read; or for good, if the sequence has a cache.
     """
 
     def __init__(self, catalog: Catalog, after: Position) -> None:
@@ -109,6 +109,13 @@ class _Cursor:
                 f"this server has not reached the position {tuple(after)}, which must be from before the database was "
                 "restored: run `sardonyx relational install` again, and listen from the beginning"
             )
+        self._has_ordered_numbers = True
+        try:
+            check_sequence(catalog.namespace, self._execute)
+        except SettingsError:
+            if self._is_by_number:
+                raise
+            self._has_ordered_numbers = False
         if self._is_by_number:
             # After an older backup was restored, newer transactions draw the same numbers again.
             self._number = self._last(f"number <= {self._number} AND transaction <= '{self._transaction}'")
@@ -132,7 +139,7 @@ class _Cursor:
         position = f"('{self._transaction}'::xid8, {self._number})"
         unread = f"(transaction, number) > {position}"
         last_read = self._last(f"(transaction, number) <= {position}")
-        if last_read <= end and not self._last(f"{unread} AND number < {last_read}"):
+        if self._has_ordered_numbers and last_read <= end and not self._last(f"{unread} AND number < {last_read}"):
             self._is_by_number, self._number = True, last_read
             return self._by_number(end)
         rows = self._select(

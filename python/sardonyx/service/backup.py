@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sqlite3
 import uuid
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from sardonyx.folders import numbered
 from sardonyx.locations import local_path
 from sardonyx.service import exclusive
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.store.namespace import identifier
 
 __all__ = ["backup", "restore"]
 
@@ -53,8 +55,12 @@ def _restore(settings: ServiceSettings, source: Path, target: Path) -> int:
 
 
 def _file(settings: ServiceSettings) -> Path:
+    if settings.is_postgresql:
+        # pg_dump reads an unquoted name as a pattern, in lower case.
+        option = f" --schema={shlex.quote(identifier(settings.schema_name))}" if settings.schema_name else ""
+        raise SettingsError(f"the store is in PostgreSQL; use pg_dump{option} and pg_restore")
     if settings.store is not None:
-        raise SettingsError("the store is in PostgreSQL; use pg_dump and pg_restore")
+        raise SettingsError("the store is not the data folder's own file; use .backup and .restore of sqlite3")
     return Path(settings.store_url)
 
 

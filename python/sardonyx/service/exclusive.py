@@ -73,6 +73,8 @@ class Claim:
             # a snapshot, and does not hold back VACUUM.
             connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
             connection.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
+            if connection.info.server_version >= 170_000:
+                connection.execute("SET LOCAL transaction_timeout = 0")
         return connection
 
     def _wait(self) -> bool:

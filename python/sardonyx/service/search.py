@@ -6,6 +6,7 @@ import logging
 
 import sqlalchemy as sa
 
+from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.catalog import Catalog, Component
 
@@ -73,7 +74,13 @@ def prepare(store: Store) -> None:
     """
     with store.writing() as connection:
         catalog = Catalog.of(connection, store.namespace)
-        if has_index(catalog):
+        try:
+            if has_index(catalog):
+                return
+        except SettingsError:
+            if connection.dialect.name == "sqlite":
+                raise
+            _log.warning("searching subscriptions has no index: its name, subscription_search, is in use")
             return
         if connection.dialect.name == "sqlite":
             for statement in _statements(_SQLITE):

@@ -10,7 +10,6 @@ import shutil
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from pathlib import Path
 from typing import Any
 from xml.sax.saxutils import escape, quoteattr
 
@@ -38,14 +37,14 @@ from sardonyx.service.geometry import read_area
 from sardonyx.service.joins import JoinMemory
 from sardonyx.service.log import Log
 from sardonyx.service.metrics import Metrics
+from sardonyx.service.opening import open_store
 from sardonyx.service.population import Population
 from sardonyx.service.publishing import Publisher
 from sardonyx.service.queries import Queries
 from sardonyx.service.records import Backtest, Published, Registered
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import Store, batches, engines, match_waiting
-from sardonyx.store.catalog import Catalog
+from sardonyx.store import batches, match_waiting
 from sardonyx.tabular import Defaults
 
 __all__ = ["Service"]
@@ -79,7 +78,7 @@ class Service(Queries):
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        super().__init__(_open_store(self.settings), self.settings.broker)
+        super().__init__(open_store(self.settings), self.settings.broker)
         search.prepare(self.store)
         self.population = Population(self.store, self.settings)
         self.keys = Keys(self.store, self.settings, self.clock)
@@ -403,26 +402,6 @@ class Service(Queries):
         if known is None:
             notice = Document(name, payload, NOTICES)
             self.metrics.published(await self._publisher.publish([notice], {name: subscription_ids}))
-
-
-def _open_store(settings: ServiceSettings) -> Store:
-    is_own_file = settings.store is None
-
-    def precheck(catalog: Catalog) -> None:
-        search.has_index(catalog)
-        if catalog.dialect == "sqlite" and not is_own_file and catalog.execute("PRAGMA journal_mode")[0][0] != "wal":
-            raise SettingsError(
-                f"{settings.store} is not in WAL mode, which the service needs to read while it writes; "
-                "run PRAGMA journal_mode = WAL on it, or leave out the setting `store`"
-            )
-
-    if is_own_file:
-        # It holds the secrets of endpoints.
-        Path(settings.store_url).touch(mode=0o600)
-    store = Store(settings.store_url, schema=settings.schema_name, precheck=precheck)
-    if is_own_file:
-        engines.enable_wal(store.engine)
-    return store
 
 
 def _error(letter: DeadLetter) -> SardonyxError:

@@ -89,6 +89,17 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     )
     broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
 
+    @model_validator(mode="after")
+    def _schema_needs_postgresql(self) -> Self:
+        if self.schema_name is not None and not self.is_postgresql:
+            raise PydanticCustomError("schema", "`schema` needs a PostgreSQL `store`; SQLite has no schemas")
+        return self
+
+    @property
+    def is_postgresql(self) -> bool:
+        """Whether the store is in PostgreSQL."""
+        return (self.store or "").startswith(("postgresql://", "postgresql+"))
+
     @property
     def store_url(self) -> str:
         """The database: a URL, or a file in the data folder."""

@@ -13,7 +13,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.store.catalog import executor
 from sardonyx.store.namespace import Namespace
 
-__all__ = ["confine", "create", "enable_wal", "is_own_file", "is_pooled", "private_connection"]
+__all__ = ["confine", "create", "enable_wal", "is_pooled", "private_connection"]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
@@ -101,14 +101,6 @@ def _file_at(path: str) -> tuple[int, int] | None:
     except OSError:
         return None
     return found.st_dev, found.st_ino
-
-
-def is_own_file(engine: sa.Engine) -> bool:
-    """Whether a store is in a SQLite file that had no tables before it."""
-    if engine.dialect.name != "sqlite":
-        return False
-    with engine.connect().execution_options(reads=True) as connection:
-        return connection.exec_driver_sql("SELECT name FROM sqlite_master ORDER BY rowid LIMIT 1").scalar() == "store"
 
 
 def enable_wal(engine: sa.Engine) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import logging
+import threading
 import time
 
+from sardonyx.errors import SettingsError
 from sardonyx.store.catalog import Execute
 from sardonyx.store.namespace import Namespace, literal
 
-__all__ = ["Horizon"]
+__all__ = ["Horizon", "check_sequence"]
 
 _COUNTED = 10_000
 """Up to so many new rows are counted to rule out a gap, which spares the server a look at all its locks."""
@@ -20,7 +22,7 @@ _WRITERS = """
 SELECT virtualtransaction, max(pid) FROM pg_locks
 WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted
     AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-    AND relation IN ({table}::regclass, pg_get_serial_sequence({table}, 'number')::regclass)
+    AND relation IN ({table}::regclass, {sequence})
 GROUP BY virtualtransaction HAVING count(DISTINCT relation) = 2
 """
 _RECOVERED = "-1/"
@@ -29,8 +31,27 @@ _RECOVERED = "-1/"
 _log = logging.getLogger("sardonyx")
 
 
+def check_sequence(namespace: Namespace, execute: Execute) -> None:
+    """Raise `SettingsError` unless all sessions draw numbers in ascending order, as `Horizon` assumes."""
+    ((name, cache),) = execute(
+        "SELECT format('%s.%I', relnamespace::regnamespace, relname), seqcache FROM pg_sequence "
+        f"JOIN pg_class ON oid = seqrelid WHERE seqrelid = {_sequence(namespace)}"
+    )
+    if cache > 1:
+        raise SettingsError(
+            f"each session caches {cache} notification numbers, so notifications would be skipped; "
+            f"run ALTER SEQUENCE {name} CACHE 1"
+        )
+
+
+def _sequence(namespace: Namespace) -> str:
+    """SQL for the sequence of the numbers. A table that was rebuilt, to partition it for example, may not own it."""
+    table, default = (literal(namespace.qualified(name)) for name in ("notification", "notification_number_seq"))
+    return f"coalesce(pg_get_serial_sequence({table}, 'number'), {default})::regclass"
+
+
 class Horizon:
-    """The number up to which no notification can appear any more. Not thread-safe.
+    """The number up to which no notification can appear any more. Thread-safe.
 
     Numbers are drawn before the commit, so a gap may still be filled, but only by a transaction that was inserting
     notifications when the gap was seen. Any other transaction will draw greater numbers, and is not waited for.
@@ -38,6 +59,8 @@ class Horizon:
 
     def __init__(self, namespace: Namespace, end: int = 0) -> None:
         self._table = namespace.qualified("notification")
+        self._select_writers = _WRITERS.format(table=literal(self._table), sequence=_sequence(namespace))
+        self._advancing = threading.Lock()
         self._end = self._candidate = end
         self._awaited: dict[str, int | None] = {}
         self._warn_at = 0.0
@@ -49,6 +72,10 @@ class Horizon:
 
     def advance(self, execute: Execute) -> int:
         """The horizon now; does not block. `execute` must be in autocommit mode, for a new snapshot each time."""
+        with self._advancing:
+            return self._advance(execute)
+
+    def _advance(self, execute: Execute) -> int:
         if self._awaited:
             writers = self._writers(execute).items()
             self._awaited = {name: pid for name, pid in writers if name in self._awaited or name.startswith(_RECOVERED)}
@@ -79,4 +106,4 @@ class Horizon:
         self._warn_at = time.monotonic() + _WARN_SECONDS
 
     def _writers(self, execute: Execute) -> dict[str, int | None]:
-        return {row[0]: row[1] for row in execute(_WRITERS.format(table=literal(self._table)))}
+        return {row[0]: row[1] for row in execute(self._select_writers)}

@@ -13,7 +13,7 @@ from sardonyx.store.catalog import Catalog, Component, executor
 from sardonyx.store.components import STORE, VERSION_TABLE
 from sardonyx.store.namespace import Lock, Namespace, check_schema_name, identifier, literal
 
-__all__ = ["has_store", "locate", "migrate", "schemas_with_stores"]
+__all__ = ["has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
 
 _MIGRATIONS = Path(__file__).parent / "migrations"
 _SIGNATURE = {
@@ -25,8 +25,8 @@ _SIGNATURE = {
 _SHARED_TABLE = "alembic_version"
 _LAST_SHARED_REVISION = "0005"
 """Up to this revision a store may have its version in Alembic's default table."""
-_POSTPONED = ("42501", "25006", "55P03")
-"""SQLSTATEs: insufficient privilege, read-only transaction, lock not available."""
+_POSTPONED = ("42501", "25006", "55P03", "SQLITE_READONLY")
+"""Error codes: insufficient privilege, read-only transaction, lock not available, read-only file."""
 
 _alembic = threading.Lock()
 """`alembic.op` is global."""
@@ -35,6 +35,16 @@ _alembic = threading.Lock()
 def has_store(catalog: Catalog) -> bool:
     """Whether a schema holds a store."""
     return catalog.matching_tables(_SIGNATURE) == _SIGNATURE.keys()
+
+
+def is_own_file(catalog: Catalog) -> bool:
+    """Whether this is a SQLite file that had no tables before its store."""
+    if catalog.dialect != "sqlite" or not has_store(catalog):
+        return False
+    # A store without a version table of its own began with Alembic's.
+    first = ["store"] if catalog.find([VERSION_TABLE]) else [_SHARED_TABLE, "store"]
+    found = catalog.execute(f"SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY rowid LIMIT {len(first)}")
+    return [name for (name,) in found] == first
 
 
 def schemas_with_stores(catalog: Catalog) -> list[str]:
@@ -144,7 +154,8 @@ def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
             for statement in statements:
                 catalog.execute(statement)
     except sa.exc.DBAPIError as error:
-        if getattr(error.orig, "sqlstate", None) not in _POSTPONED or revision != _known_revisions()[-1]:
+        code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "sqlite_errorname", None)
+        if code not in _POSTPONED or revision != _known_revisions()[-1]:
             raise
     return revision
 

@@ -44,7 +44,7 @@ try:
         write_documents,
         write_news,
     )
-    from sardonyx.store.schema import locate, migrate
+    from sardonyx.store.schema import is_own_file, locate, migrate
 except ImportError as error:
     raise MissingExtraError(f"the store needs more packages: pip install 'sardonyx[store]' ({error})") from error
 
@@ -141,7 +141,8 @@ class Store:
                     # Whatever the default is: after waiting for another process, its tables must be visible.
                     connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
                 migrate(connection, self.namespace)
-            if engines.is_own_file(self.engine):
+                is_ours = is_own_file(Catalog.of(connection, self.namespace))
+            if is_ours:
                 engines.enable_wal(self.engine)
         except BaseException:
             self.close()

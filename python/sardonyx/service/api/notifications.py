@@ -119,9 +119,10 @@ async def _start(service: Service, after: int | None) -> tuple[int, int | None, 
     and up to which number some were deleted.
     """
     await service.log.catch_up()
-    if after is None:
-        return service.log.end, None, 0
+    end = service.log.end
     deleted, last = await asyncio.to_thread(service.ends)
+    if after is None:
+        return end, None, deleted
     if after > max(last, service.log.end):
         # The store was restored from a backup, and gives these numbers again. Nobody knows what the reader has.
         return 0, deleted, deleted
