@@ -13,6 +13,7 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import clients, status
+from sardonyx.routing.kafka.announcements import Announcement
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.outbox import Outbox
 from sardonyx.routing.kafka.progress import Progress
@@ -105,6 +106,8 @@ def test_a_hub(
     sites.admin.create(*topics, partitions=2)
     sites.admin.create(*(hub.topic("interests", site) for site in hub.neighbours))
     sites.register("a", ("all", "/*"))
+    nothing = Announcement(1, links=hub.sorted_links).to_bytes()
+    sites.admin.send(hub.topic("interests"), [(site, nothing) for site in hub.neighbours[10:]])  # ten get everything
     writer, sent = clients.Producer(sites.admin.cluster), []
     for runner in runners:
         for topic in topics:

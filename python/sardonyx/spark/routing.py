@@ -19,6 +19,7 @@ import pyarrow as pa
 import pyspark
 from py4j.protocol import Py4JError
 from pyspark.errors import PySparkException
+from pyspark.java_gateway import ensure_callback_server_started
 from pyspark.sql import DataFrame
 
 from sardonyx.broker import Broker
@@ -127,6 +128,7 @@ class SparkRunner:
         self._wait_until_alone()
         self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
         try:
+            self._open_spark_sockets()
             self._control.leads = True
             self._control.start()
             while not self._stop.is_set():
@@ -139,6 +141,14 @@ class SparkRunner:
         finally:
             self._control.close()
             self._reader.close()
+
+    def _open_spark_sockets(self) -> None:
+        """Py4J's callback server and PySpark's accumulator server use `select`, which needs descriptors below 1,024.
+
+        The Kafka clients of many neighbours take all of these, so Spark goes first; its first Python task connects.
+        """
+        ensure_callback_server_started(self._spark.sparkContext._gateway)  # type: ignore[no-untyped-call]
+        self._spark.range(0, 1, 1, 1).mapInArrow(lambda batches: batches, "id long").collect()
 
     def _stream(self) -> str | None:
         """Run one streaming query; returns the reason if another one has to follow."""
