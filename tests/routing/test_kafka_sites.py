@@ -161,7 +161,7 @@ def test_what_is_too_large_for_kafka_is_a_dead_letter(sites: Sites, workers: dic
     endless = secrets.token_urlsafe(700_000)
     sites.publish("c", [Document(endless, b"<order n='1'/>")])
     until(lambda: len(told()) > 1, "the dead letter of an endless id")
-    assert {one["document_id"] for one in told()[1:]} == {endless[:1000]}
+    assert {one["document_id"] for one in told()} == {"large", endless[:1000]}
     unregister(sites.settings["c"], ["double"])
 
 
@@ -216,7 +216,7 @@ def test_the_example_of_the_page(program: str, sites: Sites, workers: dict[str, 
 
 def test_metrics() -> None:
     port = kafka.free_port()
-    stop = serve(port, "b", lambda: {"from here": 3, "to a": 2, "notifications": 5}, lambda: {"a": 1})
+    stop = serve(port, "b", lambda: {"from here": 3, "to a": 2, "notifications": 5}, lambda: {"a": 1}, "127.0.0.1")
     try:
         text = urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics").read().decode()
     finally:

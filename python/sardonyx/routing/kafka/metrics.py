@@ -15,7 +15,11 @@ _ABOUT = {
 
 
 def serve(
-    port: int, site: str, counts: Callable[[], Mapping[str, int]], lag: Callable[[], Mapping[str, int]]
+    port: int,
+    site: str,
+    counts: Callable[[], Mapping[str, int]],
+    lag: Callable[[], Mapping[str, int]],
+    host: str = "0.0.0.0",  # noqa: S104  Prometheus scrapes from another machine
 ) -> Callable[[], None]:
     """Answer Prometheus on a port; returns the function that ends it.
 
@@ -56,7 +60,7 @@ def serve(
 
     registry = CollectorRegistry()
     registry.register(Counts())
-    server, thread = start_http_server(port, registry=registry)
+    server, thread = start_http_server(port, host, registry=registry)
 
     def stop() -> None:
         server.shutdown()
