@@ -14,11 +14,9 @@ import pytest
 
 pytest.importorskip("pyspark")
 import pyspark
-from pyspark.sql import functions as sf
 from spark_support import configured, drop, orders, wait_until
 
-from sardonyx.spark import PipelineSettings, read_results, run_pipeline, session
-from sardonyx.spark.joining import _instant
+from sardonyx.spark import PipelineSettings, join, read_results, run_pipeline, session
 
 UNUSUAL = {
     "spark.sql.session.timeZone": "Asia/Tokyo",
@@ -35,7 +33,7 @@ MIDNIGHT_S = int(datetime(2026, 5, 1, tzinfo=UTC).timestamp())
 
 @pytest.mark.parametrize(
     ("timestamp", "own", "hours"),
-    [("to_timestamp(at)", {}, 0), ("at", {"spark.sql.session.timeZone": "America/Lima"}, 5)],
+    [("to_timestamp(at)", {}, 0), ("at", {}, 0), ("at", {"spark.sql.session.timeZone": "America/Lima"}, 5)],
 )
 def test_a_pipeline_neither_changes_nor_depends_on_the_session(spark, tmp_path, monkeypatch, timestamp, own, hours):
     monkeypatch.setattr(session, "_OWN", set())  # as if the user had started it
@@ -60,20 +58,19 @@ def test_a_pipeline_neither_changes_nor_depends_on_the_session(spark, tmp_path, 
     assert set(map(tuple, rows)) == {("1", "f", None), ("1", "j", None), (None, None, "missing_document_id")}
 
 
-@pytest.mark.parametrize("ansi", ["true", "false"])
-def test_timestamps_without_a_zone_are_utc(spark, ansi):
-    texts = ["", " 00:00", "T00:00:00.000 ", "T00:00:00Z", "T02:00:00.0+02:00", " 09:00:00 Asia/Tokyo"]
-    values = [f"'2026-05-01{text}'" for text in texts]
-    values += [
-        "DATE '2026-05-01'",
-        "TIMESTAMP_NTZ '2026-05-01'",
-        "TIMESTAMP_LTZ '2026-05-01 09:00:00'",
-        str(MIDNIGHT_S),
+def test_join_reads_timestamps_without_a_zone_in_that_of_the_session(spark):
+    rows = [
+        ("a", "<a><k>1</k></a>", "2026-05-01T00:00:00Z"),
+        ("same instant", "<b><k>1</k></b>", "2026-05-01 09:00:00"),
+        ("same digits", "<b><k>1</k></b>", "2026-05-01 00:00:00"),
+        ("undated", "<b><k>1</k></b>", "soon"),
     ]
-    with configured(spark, UNUSUAL | {"spark.sql.ansi.enabled": ansi}):
-        one = spark.range(1)
-        row = one.select(*(sf.unix_seconds(_instant(one, sf.expr(value))) for value in [*values, "'soon'"])).first()
-    assert list(row) == [MIDNIGHT_S] * len(values) + [None]
+    subscriptions = [("j", "/a[k->x] JOIN{x = y, 1 h} /b[k->y]", "xscl")]
+    with configured(spark, UNUSUAL):
+        documents = spark.createDataFrame(rows, "id string, xml string, at string")
+        joined = join(documents, subscriptions, payload="xml", document_id="id", timestamp="at").collect()
+    assert [row.document_ids for row in joined if not row.error] == [["a", "same instant"]]
+    assert [(row.document_id, row.error.kind) for row in joined if row.error] == [("undated", "timestamp")]
 
 
 def test_a_pipeline_leaves_other_jobs_running(spark, tmp_path):

@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
-from pyspark.sql.types import DateType, StringType, TimestampNTZType, TimestampType
+from pyspark.sql.types import TimestampType
 
 from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS, sharing
@@ -57,7 +57,7 @@ def join(
     documents that joins publish. `payload`, `document_id` and `stream` are those of a `Matcher`; `timestamp` is when a
     document happened. If there is none, and `JoinSettings.timestamps` does not find one, the document arrives now.
     Documents are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late.
-    Timestamps without a zone are UTC; to read them in the session's zone, cast the column to `timestamp`.
+    A `timestamp` column without a zone is read in the session's time zone.
 
     It runs at once, not when you use its result. The driver holds the state of joins and their results, not the
     documents. Rows with an `error` are documents that could not be joined.
@@ -132,10 +132,6 @@ class BatchJoins:
         return joined_frame(batch.sparkSession, rows)
 
 
-_ZONED = r":\d+:[\d.]+\s*[^\d.\s]"
-"""Text with a zone after its seconds, the only place where Spark accepts one."""
-
-
 def _witnesses(
     documents: DataFrame,
     index: ShippedIndex,
@@ -148,21 +144,11 @@ def _witnesses(
     payload, document_id, stream, timestamp = columns
     task = WitnessTask(index.reference(), {"cost_limit": limits.cost_limit, **settings}, arrival_us)
     texts = as_text(document_id), as_text(stream)
-    happened = _instant(documents, as_column(timestamp))
+    happened = as_column(timestamp).try_cast(TimestampType())
     undated = as_column(timestamp).isNotNull() & happened.isNull()
     apart = column_function(task)(as_column(payload), *texts, happened, undated)
     named = documents.select(texts[0].alias("document_id"), texts[1].alias("stream"), apart.alias("parts"))
     return named.select("document_id", "stream", "parts.*")
-
-
-def _instant(documents: DataFrame, timestamp: Column) -> Column:
-    """A column as timestamps, null where it holds none. Values without a zone are UTC, whatever the session's zone."""
-    kind = documents.select(timestamp).schema[0].dataType
-    if not isinstance(kind, StringType | DateType | TimestampNTZType):
-        return timestamp.try_cast(TimestampType())
-    text = timestamp.cast("string")
-    in_utc = sf.concat(text.try_cast(TimestampNTZType()).cast("string"), sf.lit("Z"))
-    return sf.when(text.rlike(_ZONED), text).otherwise(in_utc).try_cast(TimestampType())
 
 
 def _errors(parts: DataFrame) -> list[pa.RecordBatch]:

@@ -21,9 +21,8 @@ from sardonyx.spark.settings import PipelineSettings
 
 __all__ = ["source_documents"]
 
-_TIME_ZONE = "spark.sql.session.timeZone"
 _SQL_SETTINGS = {
-    _TIME_ZONE: "UTC",
+    "spark.sql.session.timeZone": "UTC",
     "spark.sql.timestampType": "TIMESTAMP_LTZ",
     "spark.sql.caseSensitive": "false",
     # A value that an expression cannot convert becomes null. Otherwise its batch would fail on every retry.
@@ -91,7 +90,7 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         documents = _within_limit(found, columns, settings.limits.document_bytes)
     else:
         documents = _select(found, **columns)
-    return _in_session_zone(documents) if _TIME_ZONE in settings.spark else documents
+    return _in_session_zone(documents) if source.timestamp else documents
 
 
 def _within_limit(files: DataFrame, columns: dict[str, Column], limit: int) -> DataFrame:
@@ -107,7 +106,7 @@ def _within_limit(files: DataFrame, columns: dict[str, Column], limit: int) -> D
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:
-    """Give timestamps without a zone that of the session; joins would read them as UTC."""
+    """Give timestamps without a zone that of the private session; joins would read them in the caller's."""
     given = sf.col("timestamp")
     instant = given.try_cast(TimestampType())
     if isinstance(documents.schema["timestamp"].dataType, StringType):  # invalid text stays, to be reported
