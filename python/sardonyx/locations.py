@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["local_path", "uri_scheme"]
+__all__ = ["local_path", "redacted", "uri_scheme"]
 
 # One slash is enough, because `pathlib` collapses two. One letter is a Windows drive.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:/|$)")
@@ -24,6 +24,17 @@ def uri_scheme(value: str | os.PathLike[str]) -> str | None:
     """
     found = _SCHEME.match(os.fspath(value))
     return found[1].lower() if found else None
+
+
+def redacted(location: str) -> str:
+    """A path as it is, or a URI without credentials and query, for messages.
+
+    >>> redacted("postgresql://ann:a/secret@db/shop?sslpassword=secret"), redacted("what?.db")
+    ('postgresql://***@db/shop', 'what?.db')
+    """
+    if uri_scheme(location) is None:
+        return location
+    return re.sub(r"(:/+)[^/]*:[^@]*@(?:[^/?]*@)?", r"\1***@", location, count=1).partition("?")[0]
 
 
 def local_path(value: str | os.PathLike[str], what: str) -> Path:
@@ -44,7 +55,7 @@ def local_path(value: str | os.PathLike[str], what: str) -> Path:
         return Path(text)
     if local := _LOCAL_FILE.fullmatch(text):
         return Path(unquote(local[1]))
-    shown = re.sub(r"(:/+)[^/]*:[^/]*@", r"\1***@", text, count=1).partition("?")[0]
+    shown = redacted(text)
     raise SettingsError(
         f"{what} must be a local path, but {shown!r} is a URI: give a path on a local or mounted file system "
         "(an absolute one, if a directory really has such a name)"

@@ -113,3 +113,11 @@ def test_mistakes(arguments: str, message: str, tmp_path: Path, monkeypatch: pyt
     done = CliRunner().invoke(main, ["relational", *arguments.split()])
     assert (done.exit_code, message in done.output) == (2, True), done.output
     assert set(tmp_path.iterdir()) == before
+
+
+@pytest.mark.parametrize("scheme", ["postgresql", "mysql"])
+def test_errors_do_not_show_the_password(scheme: str, tmp_path: Path) -> None:
+    done = CliRunner().invoke(main, ["relational", "install", f"{scheme}://ann:open-sesame@/shop?host={tmp_path}"])
+    assert done.exit_code == 2
+    assert f"{scheme}://***@/shop" in done.output
+    assert "open-sesame" not in done.output

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from sardonyx.cli import codes, common
+from sardonyx.locations import redacted
 from sardonyx.model import Document
 from sardonyx.tabular import Defaults
 
@@ -61,7 +62,7 @@ def _opened(
                 yield opened
         except tuple(databases) as error:
             cause = getattr(error, "orig", None) or error
-            raise click.ClickException(f"{name}: {cause}") from error
+            raise click.ClickException(f"{redacted(name)}: {cause}") from error
 
 
 def _check_schema(catalog: Catalog, makes: bool) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
+from sardonyx.locations import redacted
 from sardonyx.store.catalog import executor
 from sardonyx.store.namespace import Namespace
 
@@ -30,11 +31,11 @@ def create(url: str) -> sa.Engine:
     try:
         parsed = sa.make_url(url)
     except sa.exc.ArgumentError:
-        raise SettingsError(f"{url!r} is neither a file nor the URL of a database") from None
+        raise SettingsError(f"{redacted(url)!r} is neither a file nor the URL of a database") from None
     if parsed.get_backend_name() == "postgresql":
         return _postgresql(parsed)
     if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
-        raise SettingsError(f"{url!r} is no store; it is a file of SQLite or a PostgreSQL database")
+        raise SettingsError(f"{redacted(url)!r} is no store; it is a file of SQLite or a PostgreSQL database")
     return _sqlite(parsed)
 
 
