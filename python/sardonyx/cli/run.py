@@ -100,8 +100,8 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
     """Run subscriptions over documents with Spark.
 
     Spark reads the documents and writes the results, in any of its formats: files, tables, topics. With a checkpoint
-    it is a stream, which goes on where it stopped and takes up changed subscriptions between batches. Needs the extra:
-    pip install 'sardonyx[spark]'.
+    it is a stream, which goes on where it stopped and takes up changed subscriptions between batches. Needs the extra
+    `spark`.
 
     \b
     Examples:
