@@ -169,6 +169,47 @@ def test_a_pipeline_appends_to_delta_again_only_if_asked(tmp_path):
     assert done.stdout.endswith("2 2 refused 4 [2, 2, 2]\n"), done.stderr[-3000:]
 
 
+RESTORED_CHECKPOINT = """
+import shutil
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, run_pipeline
+
+spark.conf.set("spark.databricks.delta.snapshotPartitions", "1")
+
+def run(name, **more):
+    Path(folder, "in", name).write_text("<order/>")
+    places = {"source": f"{folder}/in", "subscriptions": f"{folder}/s.txt", "checkpoint": f"{folder}/state"}
+    run_pipeline(PipelineSettings(sink={"format": "delta", "path": f"{folder}/out"}, **places, **more))
+    Path(folder, "in", name).unlink()
+
+run("a")
+shutil.copytree(f"{folder}/state", f"{folder}/backup")
+run("b")
+shutil.rmtree(f"{folder}/state")
+shutil.move(f"{folder}/backup", f"{folder}/state")
+try:
+    run("c")
+except SettingsError as error:
+    print(error)
+    run("c", allow_state_loss=True)
+run("d")
+print(*sorted(row.document_id for row in spark.read.load(f"{folder}/out", "delta").collect()))
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_delta_skips_no_new_documents_after_an_older_checkpoint_is_restored(tmp_path):
+    (tmp_path / "in").mkdir()
+    drop(tmp_path, "s.txt", "/order\n")
+    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
+    command = [sys.executable, "-c", START + DELTA + RESTORED_CHECKPOINT, str(tmp_path), ""]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
+    assert done.stdout.endswith("a b c d\n"), done.stderr[-3000:]
+    assert "up to batch 1" in done.stdout
+
+
 INTO_KAFKA = """
 from sardonyx.spark import PipelineSettings, run_pipeline
 from sardonyx.spark.routing import CONNECTOR

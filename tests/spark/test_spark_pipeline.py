@@ -70,6 +70,13 @@ def test_once_over_what_is_there_and_never_over_earlier_results(spark, folder):
     assert spark.read.parquet(str(folder / "out")).count() == len(rows)
 
 
+def test_the_console_sink_counts_the_documents_that_it_does_not_print(spark, folder):
+    orders(folder / "in", range(60))
+    reports: list[BatchReport] = []
+    run_pipeline(settings(folder, checkpoint=None, sink={"format": "console"}), reports.append, spark)
+    assert (reports[0].counts["documents"], reports[0].counts["notifications"]) == (60, 90)
+
+
 def test_a_stream_goes_on_follows_changes_and_repeats_a_batch_in_place(spark, folder, caplog):
     orders(folder / "in", range(4))
     reports: list[BatchReport] = []

@@ -18,6 +18,7 @@ from sardonyx.cli import codes, main
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.spark import PipelineSettings, match_each_batch, matcher, read_results, run_pipeline
 from sardonyx.spark.checkpoint import Checkpoint, checkpoint_path
+from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.writing import open_sink
 
 URI = "viewfs://lake/d/x"
@@ -97,6 +98,68 @@ def test_a_foreign_sink_is_refused(spark, folder, files, message):
     with pytest.raises(SettingsError, match=message):
         run_pipeline(settings(folder, sink=str(folder / "other")), spark=spark)
     assert contents(folder) == before
+
+
+def test_a_replay_whose_files_are_gone_keeps_its_results_and_join_state(spark, folder, caplog):
+    remove(folder / "state", "commits/*")
+    before = contents(folder / "out" / "batch_id=0")
+    run_pipeline(settings(folder), spark=spark)
+    found = pairs(read_results(spark, folder / "out"))
+    assert found == {("00.xml", "orders"), ("02.xml", "label"), ("02.xml", "shipped")}
+    assert contents(folder / "out" / "batch_id=0") == before
+    assert "only 0 of its 1 documents" in caplog.text
+
+
+def test_a_batch_that_spark_planned_again_is_no_replay(folder):
+    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    assert checkpoint.written_documents(0) == 1
+    drop(folder / "state" / "offsets", "0", "other offsets")
+    assert checkpoint.written_documents(0) is None
+
+
+def test_rewound_offsets_are_refused_but_lost_commits_are_not(spark, folder):
+    state = folder / "state"
+    checkpoint = Checkpoint(state, joins=True, allow_state_loss=False)
+    shutil.copy(state / "sardonyx-pins/0.json", state / "sardonyx-pins/2.json")
+    drop(folder / "out" / "batch_id=2", "part-0", "")
+    with pytest.raises(SettingsError, match="results up to batch 2"):
+        open_sink(spark, settings(folder), checkpoint)
+    shutil.copy(state / "offsets/0", state / "offsets/1")
+    remove(state, "commits/*")
+    checkpoint.check_start()
+    open_sink(spark, settings(folder), checkpoint)
+
+
+def test_a_stream_keeps_its_id_when_a_kafka_writer_names_the_checkpoint(folder):
+    checkpoint_id(folder / "state")
+    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    assert checkpoint.stream_id == json.loads((folder / "out" / "_SARDONYX").read_text())["run"]
+
+
+def test_a_sink_without_its_marker_keeps_its_layout(spark, folder):
+    drop(folder / "other/batch_id=0/outcome=notification", "part-0", "")
+    checkpoint = Checkpoint(folder / "state", joins=True, allow_state_loss=False)
+    open_sink(spark, settings(folder, sink=str(folder / "other")), checkpoint).claim()
+    assert (folder / "other" / "_sardonyx.json").exists()
+
+
+def test_a_caller_may_skip_the_first_batch_and_restart(spark, tmp_path):
+    drop(tmp_path, "s.txt", "/a\n")
+    written = []
+
+    def run(name: str) -> None:
+        drop(tmp_path / "in", name, "<a/>")
+        each = match_each_batch(tmp_path / "s.txt", tmp_path / "pins", lambda _, n: written.append(n), **COLUMNS)
+        writer = spark.readStream.text(str(tmp_path / "in")).writeStream.trigger(availableNow=True)
+        writer = writer.foreachBatch(lambda batch, batch_id: each(batch, batch_id) if batch_id else None)
+        writer.start(checkpointLocation=str(tmp_path / "spark's offsets")).awaitTermination()
+
+    run("skipped")
+    run("matched")
+    assert written == [1]
+    remove(tmp_path / "pins", "sardonyx-pins")
+    with pytest.raises(StreamingQueryException, match="no pins of earlier batches"):
+        run("refused")
 
 
 def test_a_new_stream_into_kafka_warns_of_duplicates(spark, folder, caplog):

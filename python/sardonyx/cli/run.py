@@ -91,7 +91,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option(
     "--allow-state-loss",
     is_flag=True,
-    help="Continue although the checkpoint lacks its pins or join state, or is new for a Delta table with rows.",
+    help="Continue although the checkpoint lacks its pins or join state, or is new or outdated for a Delta table.",
 )
 @click.option("--cores", type=click.IntRange(1), help="Tasks at once, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="What became of each batch, as JSON lines on standard output.")

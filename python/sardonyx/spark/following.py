@@ -71,7 +71,9 @@ def match_each_batch(
 
     columns = (payload, document_id, stream, timestamp)
     settings = None if write_joined is None else given_joins(joins)
-    return EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd, allow_state_loss)
+    each = EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd, allow_state_loss)
+    each.checkpoint.mark_new()
+    return each
 
 
 class EachBatch:

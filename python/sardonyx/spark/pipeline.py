@@ -5,6 +5,7 @@ Results are rows of `schemas.JOINED`, one for each notification and for each fau
 
 from __future__ import annotations
 
+import logging
 import signal
 import threading
 import time
@@ -38,6 +39,8 @@ POLL_S = 0.2
 
 OBSERVATION_WAIT_S = 2.0
 """How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
+
+_LOG = logging.getLogger("sardonyx")
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +144,22 @@ def _run_once(
     on_batch(report)
 
 
+class _PipelineBatch(EachBatch):
+    """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
+
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:
+        self.checkpoint.enter(batch.sparkSession, batch_id)
+        if written := self.checkpoint.written_documents(batch_id):
+            if (left := batch.count()) < written:
+                _LOG.warning(
+                    "batch %s is replayed, but the source has only %s of its %s documents: its results are kept",
+                    batch_id, left, written,
+                )  # fmt: skip
+                return
+            self.checkpoint.record_written(batch_id, None)
+        super().__call__(batch, batch_id)
+
+
 def _run_stream(
     documents: DataFrame,
     settings: PipelineSettings,
@@ -159,6 +178,7 @@ def _run_stream(
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
+        each.checkpoint.record_written(batch_id, report.counts["documents"])
         on_batch(report)
 
     def match(batch: DataFrame, batch_id: int) -> None:
@@ -170,7 +190,7 @@ def _run_stream(
 
     columns = ("payload", "document_id", "stream", "timestamp")
     options = (settings.joins, settings.limits, settings.dtd, settings.allow_state_loss)
-    each = EachBatch(settings.subscriptions, checkpoint, handle, columns, *options)
+    each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options)
     each.checkpoint.check_start()
     sink = open_sink(documents.sparkSession, settings, each.checkpoint)
     writer = documents.writeStream.foreachBatch(match)

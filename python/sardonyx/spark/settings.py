@@ -152,7 +152,7 @@ class PipelineSettings(Settings, frozen=True):
     allow_state_loss: bool = Field(
         default=False,
         description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "
-        "checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
+        "or outdated checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
     )
     cores: int = Field(default=2, ge=1, description="Tasks at once, if the pipeline starts a local session.")
     spark: dict[str, str] = Field(default={}, description="Settings of Spark, if the pipeline starts the session.")

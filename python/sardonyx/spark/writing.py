@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import asdict
 
+from py4j.protocol import Py4JError
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
@@ -23,6 +24,7 @@ __all__ = ["Sink", "open_sink"]
 _BATCH = re.compile(r"batch_id=(\d+)")
 _TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
+_DELTA_COMMITS = "_delta_log/*.json"
 _KAFKA_REQUEST_BYTES = 1024 * 1024
 """The default of the producer's `max.request.size`."""
 _KAFKA_OVERHEAD_BYTES = 128
@@ -32,7 +34,7 @@ _LOG = logging.getLogger("sardonyx")
 
 
 def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint | None) -> Sink:
-    """The sink of a run. Writes nothing; raises `SettingsError` if it holds results that this run does not continue."""
+    """The sink of a run, unchanged; raises `SettingsError` if it holds results that this run does not continue."""
     sink = settings.sink
     if sink.format in FILE_FORMATS and sink.path is not None and (checkpoint is not None or sink.by_outcome):
         return _BatchDirectories(sink, checkpoint, HadoopPath(spark, sink.path, sink.options))
@@ -47,7 +49,41 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
             )
         if has_rows is not False:
             _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, sink.format)
+    if checkpoint is not None and sink.format == "delta":
+        _check_delta_version(spark, settings, checkpoint)
     return Sink(sink, checkpoint)
+
+
+def _check_delta_version(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint) -> None:
+    """Refuse a checkpoint that is behind its table: Delta ignores every write up to the last `txnVersion`."""
+    sink = settings.sink
+    path = sink.path or sink.options.get("path")
+    if path is None or checkpoint.stream_id is None:
+        return
+    directory = HadoopPath(spark, path, sink.options)
+    if not directory.has(_DELTA_COMMITS):
+        return
+    try:
+        tables = getattr(spark._jvm, "io.delta.tables.DeltaTable")
+        table = tables.forPath(spark._jsparkSession, str(directory), _file_system_options(sink))
+        version = table.deltaLog().startTransaction().txnVersion(checkpoint.stream_id)
+    except (Py4JError, TypeError) as error:  # Delta has no public API for it
+        _LOG.warning("cannot check that the checkpoint is as recent as the Delta table %s: %s", directory, error)
+        return
+    if version <= checkpoint.last_planned:
+        return
+    found = f"the sink {directory} holds results up to batch {version}, which {checkpoint.path} has not reached"
+    if not settings.allow_state_loss:
+        raise SettingsError(
+            f"{found}, so Delta would skip new results. Restore the latest checkpoint, or set allow_state_loss "
+            "(--allow-state-loss) for one run to append anyway, possibly duplicates"
+        )
+    _LOG.warning("%s; appending under a new txnAppId, as allow_state_loss asks", found)
+    checkpoint.renew_id()
+
+
+def _file_system_options(sink: SinkSettings) -> dict[str, str]:
+    return {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
 
 
 def _has_rows(spark: SparkSession, sink: SinkSettings) -> bool | None:
@@ -58,8 +94,8 @@ def _has_rows(spark: SparkSession, sink: SinkSettings) -> bool | None:
     directory = HadoopPath(spark, path, sink.options)
     if sink.format != "delta":
         return any(map(_TABLE.fullmatch, directory.names()))
-    access = {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
-    return directory.has("_delta_log/*.json") and not spark.read.options(**access).load(path, "delta").isEmpty()
+    access = _file_system_options(sink)
+    return directory.has(_DELTA_COMMITS) and not spark.read.options(**access).load(path, "delta").isEmpty()
 
 
 class Sink:
@@ -76,6 +112,7 @@ class Sink:
         """Write the rows of a batch, which have the columns of `schemas.JOINED`."""
         sink = self._settings
         if sink.format == "console":
+            results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
             results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
             return
         writer = (_as_messages(results, sink.options) if sink.format == "kafka" else results).write
@@ -102,9 +139,14 @@ class _BatchDirectories(Sink):
         """This run as the owner; raises `SettingsError` unless every batch in the directory is its own."""
         found, names, checkpoint = Owner.of(self._directory), self._directory.names(), self._checkpoint
         batches = [int(batch[1]) for batch in map(_BATCH.fullmatch, names) if batch]
-        run, last = (None, 0 if found else -1) if checkpoint is None else (checkpoint.stream_id, checkpoint.last_batch)
+        run, last = None, 0 if found else -1
+        if checkpoint is not None:
+            # If Spark's offsets were rewound, its next batch replaces one directory and would duplicate any later ones.
+            run, last = checkpoint.stream_id, min(checkpoint.last_batch, checkpoint.last_planned + 1)
         # A directory keeps its layout, because Spark cannot read a mix of both.
-        by_outcome = found.by_outcome if found else self._settings.by_outcome and not batches
+        by_outcome = found.by_outcome if found else self._settings.by_outcome
+        if batches and found is None:
+            by_outcome = self._directory.has(f"batch_id={min(batches)}/{{outcome=*,_manifest.json}}")
         if not batches:
             if taken := [name for name in names if _TABLE.fullmatch(name)]:
                 raise self._refusal(f"another table ({min(taken)})", "use an empty directory")
