@@ -85,6 +85,32 @@ def test_documents_that_others_insert(
     asyncio.run(run())
 
 
+def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_path: Path) -> None:
+    service = make(tmp_path, store=database)  # not started, so nothing updates the database in the background
+    install(service.store)
+    inserting = "INSERT INTO document (document_id, payload) VALUES (%s, %s)"
+
+    def notified(name: str) -> list[str]:
+        with psycopg.connect(database) as other:
+            other.execute(inserting, (name, b"<a><b/></a>"))
+            rows = other.execute("SELECT subscription_id FROM notification WHERE document_id = %s", (name,))
+            return sorted(row[0] for row in rows)
+
+    service.register(Subscription("one", "/a"))
+    assert notified("1") == ["one"]
+    service.register_many([("many", "//a")])
+    assert notified("2") == ["many", "one"]
+    service.unregister("one")
+    assert notified("3") == ["many"]
+    with psycopg.connect(database) as blocking:
+        blocking.execute(inserting, ("new names", b"<c/>"))
+        (warning,) = service.register(Subscription("late", "/a/b")).warnings
+        assert "not matched with this change yet" in warning
+    service.population.follow()
+    assert notified("4") == ["late", "many"]
+    asyncio.run(service.close())
+
+
 def test_upkeep(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
     monkeypatch.setattr("sardonyx.service.counting._WRITTEN_AT_A_TIME", 1)

@@ -12,7 +12,7 @@ from functools import cache
 import sqlalchemy as sa
 
 from sardonyx.broker import Broker
-from sardonyx.errors import MissingExtraError, UnknownSubscriptionError
+from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import DeadLetter, Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.areas import Areas, select
@@ -27,6 +27,8 @@ __all__ = ["Population"]
 _log = logging.getLogger("sardonyx")
 _subscription, _gone = tables.subscription.c, tables.unregistered.c
 
+_UPDATE_SECONDS = 2.0
+"""How long a request waits for a lock to update in-database matching."""
 _IS_CURRENT = "SELECT s.version = m.version FROM store AS s, matching_state AS m"
 _HAS_DELAYS = tuple(
     sa.select(sa.exists().where(table.c.delay_seconds.is_not(None)))
@@ -47,6 +49,7 @@ class Population:
         self._store = store
         self._settings = settings
         self._changing = threading.Lock()
+        self._updating = threading.Lock()
         self._saved = self.index.version
         self._version = 0
         self._profile = cache(Profile.load)
@@ -100,21 +103,41 @@ class Population:
         """Apply what other processes changed."""
         if self._store.version != self.index.version:
             self.refresh()
-        if self._store.engine.dialect.name == "postgresql":
-            self._update_database()
+        if self._database_lags():
+            with self._updating:
+                self._update_database()
 
-    def _update_database(self) -> None:
-        """If the database matches what others insert, let it do so with the subscriptions as they are now."""
+    def update_database(self) -> tuple[str, ...]:
+        """Apply a change to in-database matching before it is acknowledged; returns a warning if that has to wait.
+
+        The change is stored already, so a failure is not raised: `follow` retries, and its errors are logged.
+        """
+        try:
+            if not self._database_lags():
+                return ()
+            if not self._updating.acquire(timeout=_UPDATE_SECONDS):
+                raise TimeoutError("another update is running")
+            try:
+                self._update_database(patience=_UPDATE_SECONDS)
+            finally:
+                self._updating.release()
+        except Exception as error:  # noqa: BLE001
+            _log.warning("in-database matching is not up to date yet: %s", error)
+            return ("documents inserted by SQL are not matched with this change yet; the service keeps trying",)
+        return ()
+
+    def _database_lags(self) -> bool:
+        """Whether the database matches what others insert, and does so with earlier subscriptions."""
+        if self._store.engine.dialect.name != "postgresql":
+            return False
         with self._store.reading() as connection:
             matches = Catalog.of(connection, self._store.namespace).has(INSTALLATION)
-            if not matches or connection.exec_driver_sql(_IS_CURRENT).scalar():
-                return
-        try:
-            from sardonyx.relational import update
-        except MissingExtraError as error:
-            _log.warning("documents that others insert are matched with former subscriptions: %s", error)
-        else:
-            update(self._store)
+            return matches and not connection.exec_driver_sql(_IS_CURRENT).scalar()
+
+    def _update_database(self, patience: float = 3600) -> None:
+        from sardonyx.relational import update  # slow to import, and rarely needed
+
+        update(self._store, patience=patience)
 
     def save(self) -> None:
         """Write the index for the next start, if it changed."""

@@ -234,7 +234,8 @@ class Service(Queries):
             self.population.refresh()
             raise reason
         area = None if wishes is None else wishes.area
-        warnings = (*report.warnings, *trying.warnings(self, subscription, area, self.profile))
+        lag = self.population.update_database()
+        warnings = (*report.warnings, *lag, *trying.warnings(self, subscription, area, self.profile))
         return Registered(subscription.subscription_id, report.generation, known is None, warnings)
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -276,6 +277,7 @@ class Service(Queries):
             self.store.unregister(self.users_of(wishes.endpoint))
             self.population.refresh()
             raise reason
+        report = replace(report, warnings=(*report.warnings, *self.population.update_database()))
         return replace(report, registered=report.registered - len(unfit), refused=(*report.refused, *unfit.values()))
 
     def _judge(self) -> _core.Index:
@@ -304,6 +306,7 @@ class Service(Queries):
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
         self.keys.forget(subscription_id)
         self._refresh(True)
+        self.population.update_database()
 
     def _refresh(self, may_join: bool) -> None:
         """Match with the subscriptions as they are now; joins that are new have met no earlier document."""
