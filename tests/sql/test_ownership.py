@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import duckdb
 import pytest
 from click.testing import CliRunner
 
@@ -234,3 +235,12 @@ def test_a_sqlite_file_keeps_its_journal_mode(tmp_path: Path, serve: Callable[[D
         Store(tmp_path / "own.db").close()
         assert sql(tmp_path / "own.db", "PRAGMA journal_mode") == [("wal",)]
         sql(tmp_path / "own.db", "PRAGMA journal_mode = delete")
+
+
+def test_a_duckdb_file_that_the_application_has_open(tmp_path: Path) -> None:
+    path = str(tmp_path / "shop.duckdb")
+    with duckdb.connect(path) as application, Store() as store:
+        state = "SELECT *, current_setting('temp_directory') FROM subscription"
+        before = application.execute(f"CREATE TABLE subscription AS SELECT 7; {state}").fetchall()
+        exercise(store, path, schema="sardonyx")
+        assert application.execute(state).fetchall() == before

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -121,3 +123,13 @@ def test_errors_do_not_show_the_password(scheme: str, tmp_path: Path) -> None:
     assert done.exit_code == 2
     assert f"{scheme}://***@/shop" in done.output
     assert "open-sesame" not in done.output
+
+
+@pytest.mark.parametrize("command", ["register x.db -s s.txt", "install --print", "listen x.db"])
+def test_a_missing_extra_is_named(command: str, tmp_path: Path) -> None:
+    (tmp_path / "s.txt").write_text("/a\n")
+    program = "import sys; sys.modules['sqlglot'] = None; from sardonyx.cli import main; main()"
+    arguments = [sys.executable, "-c", program, "relational", *command.split()]
+    done = subprocess.run(arguments, cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 2
+    assert "sardonyx[relational]" in done.stderr

@@ -257,7 +257,8 @@ def install(store: str | None, schema: str | None, prints: bool) -> None:
       sardonyx relational install postgresql://localhost/shop
       sardonyx relational install --print
     """
-    from sardonyx.relational import installation
+    with common.failures():
+        from sardonyx.relational import installation
 
     if prints:
         with common.failures():
@@ -281,7 +282,8 @@ def listen(store: str, schema: str | None, after: str, timeout: float | None) ->
     Examples:
       sardonyx relational listen postgresql://localhost/shop
     """
-    from sardonyx.relational import listening
+    with common.failures():
+        from sardonyx.relational import listening
 
     try:
         transaction, number = map(int, after.split(","))

@@ -3,6 +3,15 @@
 Needs the extra `relational`. docs/relational.md says when it is worth it.
 """
 
+from sardonyx.errors import MissingExtraError
+
+try:
+    import numpy  # noqa: F401
+    import sqlalchemy  # noqa: F401
+    import sqlglot  # noqa: F401
+except ImportError as error:
+    raise MissingExtraError(f"matching in SQL needs {error.name}: pip install 'sardonyx[relational]'") from error
+
 from sardonyx.relational.installation import install
 from sardonyx.relational.listening import listen
 from sardonyx.relational.matcher import Matcher, StepReport

@@ -12,14 +12,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-import duckdb
 import pyarrow as pa
 
+from sardonyx.errors import MissingExtraError
 from sardonyx.relational.databases import Connection, Reader
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import TABLES
 from sardonyx.store.catalog import Catalog, Component
 from sardonyx.store.namespace import Namespace, identifier
+
+try:
+    import duckdb
+except ImportError as error:
+    raise MissingExtraError("matching in DuckDB or Spark SQL needs: pip install 'sardonyx[relational]'") from error
 
 __all__ = ["DuckdbConnection", "SparkConnection", "open_duckdb"]
 
@@ -47,7 +52,11 @@ def open_duckdb(path: str = ":memory:") -> duckdb.DuckDBPyConnection:
     # Connections of one process to one file must agree on it.
     name = uuid.uuid4() if path == ":memory:" else uuid.uuid5(_SALT, ascii((os.getpid(), os.path.realpath(path))))
     folder = os.path.join(tempfile.gettempdir(), f"sardonyx-duckdb-{name}")
-    return duckdb.connect(path, config={"temp_directory": folder, "max_temp_directory_size": _SPILLED})
+    try:
+        return duckdb.connect(path, config={"temp_directory": folder, "max_temp_directory_size": _SPILLED})
+    except duckdb.ConnectionException:
+        # The application has the file open, so its settings hold.
+        return duckdb.connect(path)
 
 
 class DuckdbConnection(Connection):

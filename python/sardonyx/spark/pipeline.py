@@ -88,8 +88,9 @@ def run_pipeline(
     open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
     it again, and it continues where it was.
 
-    Raises `SettingsError` for a URI where a local path is needed and for a sink with another run's results,
-    `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark.
+    Raises `SettingsError` for a URI where a local path is needed and for a stream's sink with another run's results,
+    `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
+    such as its `AnalysisException` if the sink of a single run exists.
     """
     # Refuse URIs before the JVM starts.
     local_path(settings.subscriptions, "subscriptions")
