@@ -77,7 +77,7 @@ def test_recreated_inputs_lose_and_double_nothing(sites: Sites, monkeypatch: pyt
     assert "made its link to this site anew" in caplog.text
 
 
-def test_an_offset_of_a_deleted_topic_is_ignored(sites: Sites) -> None:
+def test_an_offset_of_a_deleted_topic_is_ignored(sites: Sites, caplog) -> None:
     """A commit can arrive just after the topic was re-created."""
     settings = sites.settings["b"]
     sites.publish("b", [Document(name, b"<a/>") for name in "123"])
@@ -85,6 +85,7 @@ def test_an_offset_of_a_deleted_topic_is_ignored(sites: Sites) -> None:
     with sites.running("b"):
         until(lambda: "3" in sites.matched("b"), "the last document")
     assert sites.matched("b") == ["1", "2", "3"]
+    assert "is read from its beginning" in caplog.text
 
 
 def test_recreated_tables_and_outputs(sites: Sites, monkeypatch: pytest.MonkeyPatch, caplog) -> None:
@@ -113,3 +114,30 @@ def test_an_expired_commit_marker_is_no_loss(sites: Sites, caplog) -> None:
     with sites.running("b"):
         until(lambda: sites.matched("b") == ["1", "2"], "the next document")
     assert "deleted before" not in caplog.text
+
+
+def test_interests_that_lack_parts_are_announced_again(sites: Sites) -> None:
+    """Retention deletes the parts before the newer record that lists them, until the topic is set to compact."""
+    a, b = sites.settings["a"], sites.settings["b"]
+    with sites.running():
+        pass
+    for topic in (a.topic("interests"), b.topic("interests")):
+        sites.admin.send(topic, [(one.key(), None) for one in sites.admin.read(topic) if b"/" in one.key()])
+    assert not status.interests(a).is_whole(b.site)
+    with sites.running():
+        until(lambda: all(status.interests(one).is_whole(b.site) for one in (a, b)), "all parts")
+
+
+def test_a_change_that_is_announced_before_a_new_topic_is_noticed(
+    sites: Sites, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(catalog, "WATCH_S", 0.2)
+    settings = sites.settings["b"]
+    with sites.running("b"):
+        until(lambda: status.interests(settings).is_whole(settings.site), "the announcement")
+        with monkeypatch.context() as patch:
+            patch.setattr(catalog.TopicWatch, "recreated", lambda _: [])
+            sites.admin.recreate(settings.topic("interests"))
+            sites.register("b", ("new", "/a"))
+            until(lambda: settings.site in status.interests(settings).by_site, "the change")
+        until(lambda: status.interests(settings).is_whole(settings.site), "the unchanged parts, too")

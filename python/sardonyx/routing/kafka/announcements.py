@@ -101,6 +101,10 @@ class Announcements:
                 self.by_site[site] = given
         return site
 
+    def clear(self) -> None:
+        """Forget all records, as for a re-created topic. `news` still knows what it has reported."""
+        self.by_site, self._parts, self._digests = {}, {}, {}
+
     def is_whole(self, site: str) -> bool:
         """Whether all parts of the newest announcement are there."""
         announced, there = self.by_site.get(site), self._digests.get(site, {})

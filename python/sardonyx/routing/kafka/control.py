@@ -123,7 +123,7 @@ class Control:
             self._offsets[topic] = clients.OFFSET_BEGINNING
             if self._topics[topic] == "interests":
                 LOG.warning("%s was re-created; everything is announced again", topic)
-                self._known.by_site.clear()
+                self._known.clear()
                 self._ends["interests"] = -1
             else:
                 LOG.error("%s was re-created: register its subscriptions and sources again before a restart", topic)
@@ -234,6 +234,8 @@ class Control:
             place = TopicPartition(self._settings.topic("interests"), 0)
             _, end = reader.get_watermark_offsets(place, clients.WAIT_S)
             self._leader.has_read_all = self._ends["interests"] >= end
+            if self._leader.has_read_all:
+                self._drop_incomplete(self._leader)
             return
         site = self._settings.site
         known = self._known.by_site.get(site)
@@ -252,6 +254,13 @@ class Control:
                 self._known.by_site.pop(site, None)
             else:
                 self._announce(table.records(other, mine))
+
+    def _drop_incomplete(self, leader: _Leader) -> None:
+        """Announcements whose parts have expired or were deleted are written again in full: readers ignore them."""
+        for site in [site for site in self._known.by_site if not self._known.is_whole(site)]:
+            generation = self._known.by_site.pop(site).generation
+            if site == self._settings.site:
+                leader.floor = generation
 
     def _announce(self, records: list[tuple[bytes, bytes | None]]) -> None:
         assert self._leader is not None

@@ -130,8 +130,13 @@ def document_offsets(places: Mapping[int, TopicPartition], topic_id: str) -> dic
     Kafka drops the offsets of a deleted topic, but a commit may arrive after that. So its metadata names the topic id;
     an offset without metadata is trusted.
     """
-    return {
-        number: place.offset
-        for number, place in places.items()
-        if place.offset >= 0 and (place.metadata or topic_id) == topic_id
-    }
+    offsets = {}
+    for number, place in places.items():
+        if place.metadata and place.metadata != topic_id:
+            clients.LOG.warning(
+                "%s, partition %s is read from its beginning: its committed offset is for the topic id %r, not %r",
+                place.topic, number, place.metadata, topic_id,
+            )  # fmt: skip
+        elif place.offset >= 0:
+            offsets[number] = place.offset
+    return offsets
