@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka.admin import AclBinding
 
-from sardonyx import Document
+from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings, clients, status
-from sardonyx.routing.kafka.registrations import unregister
+from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.kafka.topics import create_topics, require_topics
 from sardonyx.routing.kafka.worker import Worker
 from tests import kafka
@@ -47,7 +48,9 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
 
     sites.admin.expire(registrations)
     sites.admin.configure(registrations, {"cleanup.policy": "compact"})
-    sites.admin.configure(interests, {"retention.ms": "-1"})
+    for forever in (-1, 2**63 - 1):
+        sites.admin.configure(interests, {"retention.ms": str(forever)})
+        require_topics(settings)
     sites.register("a", ("all", "/*"))
     assert status.status(settings).subscriptions == 1
     with sites.running():
@@ -165,3 +168,13 @@ def test_most_queries_keeps_subscription_ids_at_home(cluster: Cluster, tmp_path:
     announced = str(sites.read("a", "interests"))
     assert "/order" in announced
     assert "customer-17" not in announced
+
+
+def test_a_program_that_may_only_write_can_register(cluster: Cluster, tmp_path: Path) -> None:
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    settings, user = sites.settings["a"], sites.admin.new_user()
+    resources = (("TOPIC", settings.topic("registrations")), ("TRANSACTIONAL_ID", settings.group))
+    principal = f"User:{user['sasl.username']}"
+    sites.admin.grant(AclBinding(*one, "PREFIXED", principal, "*", "WRITE", "ALLOW") for one in resources)
+    register(settings.model_copy(update={"clusters": {settings.site: user}}), [Subscription("all", "/*")])
+    until(lambda: "all" in status.registered(settings), "the subscription")

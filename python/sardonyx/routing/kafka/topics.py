@@ -24,6 +24,8 @@ __all__ = [
 ]
 
 _TABLES = ("registrations", "interests")
+_UNLIMITED = 3 * 10**12
+"""A retention of 95 years or 3 TB, or more, is another way to say -1."""
 _COMPACT = {"cleanup.policy": "compact"}
 _CONFIGS = {
     **dict.fromkeys(_TABLES, _COMPACT),
@@ -116,7 +118,7 @@ def keeps_records(config: Mapping[str, str]) -> bool:
     False
     """
     limits = (int(config.get(name, -1)) for name in ("retention.ms", "retention.bytes"))
-    return "delete" not in config["cleanup.policy"] or all(limit < 0 for limit in limits)
+    return "delete" not in config["cleanup.policy"] or all(limit < 0 or limit >= _UNLIMITED for limit in limits)
 
 
 def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
