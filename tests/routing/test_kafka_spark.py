@@ -153,3 +153,38 @@ def test_retention_passes_the_checkpoint(cluster: tuple[str, kafka.Line], tmp_pa
     routed("5", "<a/>")
     assert sites.matched("a") == list("12345")
     assert "up to 3 records were deleted before they were read" in (tmp_path / "errors").read_text()
+
+
+OFTEN = """
+import sys
+from sardonyx.cli import main
+from sardonyx.spark import routing
+
+routing.REFRESH_S = 2
+main(["route", "run", *sys.argv[1:]])
+"""
+
+
+@pytest.mark.soak
+def test_an_idle_site_keeps_its_offsets(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
+    """It also goes on from those of a worker that ran while it was suspended."""
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    settings = sites.settings["a"]
+    sites.register("a", ("all", "/*"))
+
+    def routed(name: str) -> None:
+        sites.publish("a", [Document(name, b"<a/>")])
+        until(lambda: name in sites.matched("a"), name, 600)
+
+    process = sites.start("a", "--spark", str(tmp_path / "state"), program=OFTEN)
+    routed("1")
+    until(lambda: (settings.topic("documents"), 0) in sites.admin.offsets(settings.group), "the offsets")
+    before = sites.admin.offsets(settings.group)
+    sites.admin.client.delete_consumer_groups([settings.group])[settings.group].result()
+    until(lambda: sites.admin.offsets(settings.group) == before, "the same offsets")
+    os.killpg(process.pid, signal.SIGSTOP)
+    with sites.running():
+        routed("2")
+    os.killpg(process.pid, signal.SIGCONT)
+    routed("3")
+    assert sites.matched("a") == list("123"), sites.errors()

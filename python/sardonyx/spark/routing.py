@@ -43,6 +43,7 @@ from sardonyx.spark.join_state import oldest_batch
 from sardonyx.spark.joining import BatchJoins, only_of_joins
 from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.route_checkpoint import SiteCheckpoint
+from sardonyx.spark.route_offsets import GroupOffsets
 from sardonyx.spark.route_sources import Input, find_inputs, read_stream
 from sardonyx.spark.route_task import DOCUMENT_COLUMNS, ROUTED, RouteTask
 from sardonyx.spark.session import local_session
@@ -57,6 +58,8 @@ AT_ONCE_BYTES = 256 * 1024 * 1024
 more takes several transactions."""
 POLL_S = 0.2
 """How often to look whether it is to stop."""
+REFRESH_S = 60.0
+"""How often an idle site commits its offsets again, since Kafka drops those of a group without members."""
 
 _STRANGERS = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError.ILLEGAL_GENERATION, KafkaError.FENCED_INSTANCE_ID)
 """What Kafka says if `group.instance.id` names a worker that is there."""
@@ -168,6 +171,8 @@ class SparkRunner:
                 self._control.check()
                 if topics := [topic for watch in watches for topic in watch.recreated()]:
                     return f"the topic {', '.join(topics)} was deleted and re-created"
+                if not self._refresh():
+                    return self._recoverable()
         except PySparkException:
             if self._stop.is_set() or (reason := self._recoverable()) is None:
                 raise
@@ -183,9 +188,27 @@ class SparkRunner:
     def _connect(self) -> None:
         """Abort what a former runner left open, and load what was committed, by Spark or by workers."""
         self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"])
+        self._inputs = find_inputs(self.settings, self._catalog)
+        # Before anything else reads them, so that no change goes unnoticed.
+        topics = map(self.settings.topic, ("documents", "links"))
+        self._group = GroupOffsets(self._reader, {topic: clients.partitions(self._reader, topic) for topic in topics})
         self._ledger = Ledger(self.settings, self._reader)
         self.progress = self._ledger.total()
-        self._inputs = find_inputs(self.settings, self._catalog)
+        self._refresh_at = time.monotonic() + REFRESH_S
+
+    def _refresh(self) -> bool:
+        """Commit the offsets again if it is time and no batch is running; False if that failed."""
+        if time.monotonic() < self._refresh_at or not self._handling.acquire(blocking=False):
+            return True
+        try:
+            if self._failure is None:
+                self._commit(pa.chunked_array([], pa.binary()), [], None)
+        except KafkaException as error:
+            self._failure = error
+            return False
+        finally:
+            self._handling.release()
+        return True
 
     def _position(self) -> tuple[int, dict[str, dict[int, int]]]:
         topics = {one.name: one.topic for one in self._inputs}
@@ -208,6 +231,8 @@ class SparkRunner:
                 return dict(routed)
             # Joins catch up on what workers have routed meanwhile.
             oldest = one.resume(self.settings, {})
+            if read:  # also in partitions that were added since
+                read = dict.fromkeys(oldest, 0) | read
             if any(read.get(number, offset) < offset for number, offset in oldest.items()):
                 clients.LOG.warning("%s: joins miss the records that were deleted since Spark last ran", one.topic)
             return {number: max(oldest[number], min(read.get(number, end), end)) for number, end in routed.items()}
@@ -247,7 +272,7 @@ class SparkRunner:
 
     def _on_batch(self, first_batch: int, ended: threading.Event, batch: DataFrame, number: int) -> None:
         with self._handling:
-            if ended.is_set():
+            if ended.is_set() or self._failure is not None:
                 raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
             try:
                 self._handle(batch, first_batch + number)
@@ -309,26 +334,36 @@ class SparkRunner:
 
     def _commit(self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None) -> None:
         """Write what `RouteTask.records` has returned, and how far that is; `batch_id` if it ends the batch."""
-        if not len(routed) and not joined:
+        if not len(routed) and not joined and time.monotonic() < self._refresh_at:
             return
         counts: Counter[str] = Counter()
-        read: dict[str, dict[int, int]] = {}
+        read = {site: dict(offsets) for site, offsets in self._offsets.items()}
         records: list[Record] = []
         for row in routed:
             made, reached = pickle.loads(row.as_buffer())  # noqa: S301  this site's own tasks made it
             for (site, partition), (offset, number) in reached.items():
                 counts[f"from {site}"] += number
-                read.setdefault(site, {})[partition] = offset
+                read[site][partition] = offset
             records += map(Record._make, made)
         documents, *links = self._inputs
-        positions = {one.name: read[one.site] for one in links if one.site in read}
+        positions = {}
+        for one in links:
+            stored = self.progress.positions.get(one.name, {})
+            if moved := {number: end for number, end in read[one.site].items() if end != stored.get(number, 0)}:
+                positions[one.name] = moved
         batches = {} if batch_id is None else {checkpoint_id(self._home): batch_id}
+        staged: list[TopicPartition] = []
 
         def places(written: Counter[str]) -> list[TopicPartition]:
-            here = read.get(documents.site, {}).items()
-            offsets = [TopicPartition(documents.topic, number, offset, documents.topic_id) for number, offset in here]
-            step = Progress(positions, counts + written, batches)
-            return [*offsets, self._ledger.stage(0, step, self._outbox.snapshot)]
+            """Of all partitions: those that have not advanced may have expired."""
+            here = read[documents.site].items()
+            steps = [Progress(positions, counts + written, batches), *[Progress()] * (self._ledger.partitions - 1)]
+            staged[:] = (TopicPartition(documents.topic, number, end, documents.topic_id) for number, end in here)
+            staged.extend(self._ledger.stage(number, step, self._outbox.snapshot) for number, step in enumerate(steps))
+            if self._group.have_changed(staged):
+                self._check_alone()
+                raise KafkaException(KafkaError(KafkaError._STATE, "the offsets of its group were changed meanwhile"))
+            return staged
 
         try:
             self._outbox.commit(records + joined, self._reader, places, self._check_alone)
@@ -338,8 +373,8 @@ class SparkRunner:
             raise
         self._ledger.accept()
         self.progress = self._ledger.total()
-        for site, offsets in read.items():
-            self._offsets.setdefault(site, {}).update(offsets)
+        self._group.accept(staged)
+        self._offsets, self._refresh_at = read, time.monotonic() + REFRESH_S
 
     def _wait_until_alone(self) -> None:
         """Refuse to start beside workers, before fencing their producer. Dead ones leave when their session ends."""
