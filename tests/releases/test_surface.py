@@ -62,6 +62,8 @@ def python_breaks(release):
         except (ImportError, AttributeError):
             yield f"{name} is gone"
             continue
+        if hasattr(value, "_fields") and not member and old is not None and len(value._fields) != len(old):
+            yield f"{name} no longer unpacks into {len(old)} values"
         if old is not None:
             new = adapted_parameters(value, old) if release == "3cc8c1a" else surface.parameters(value)
             yield from (f"{name}: {reason}" for reason in signature_breaks(old, new))

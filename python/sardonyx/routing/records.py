@@ -28,8 +28,13 @@ class Arrival(NamedTuple):
     """Who published it."""
     parts: str | None = None
     """The header of one that came in part, see `sardonyx.routing.parts`; None for whole ones."""
+
+
+class RerootedArrival(Arrival):
+    """One that travels on another site's tree. Programs unpack the four fields of an `Arrival`, so it gets no fifth."""
+
     origin: str | None = None
-    """The site where it was published, if that is not `root`."""
+    """The site where it was published."""
 
 
 class Record(NamedTuple):
@@ -94,7 +99,11 @@ def arrivals(
             if (text := said.get("timestamp")) is not None:
                 reason = f"its header timestamp is {text!r}; it must be ISO 8601, of the years 1 to 9999 in UTC"
                 refused.append(dead_letter(name, "timestamp", reason))
-        accepted.append(Arrival(Document(name, value, stream, happened), root, source, parts, origin))
+        arrival = Arrival(Document(name, value, stream, happened), root, source, parts)
+        if origin is not None:
+            arrival = RerootedArrival(*arrival)
+            arrival.origin = origin
+        accepted.append(arrival)
     return accepted, refused
 
 

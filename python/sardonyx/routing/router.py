@@ -18,7 +18,7 @@ from sardonyx.generations import clean, publish_generation
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import IN_PARTS, Part, needed, part_of, read_needs
-from sardonyx.routing.records import Arrival, Headers, Record, notification, refusal
+from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings
 
@@ -272,7 +272,7 @@ class Router:
         document, root = arrival.document, arrival.root or self.site
         # The tree of a site with one link is that of its neighbour. Sites behind that one need not know it yet.
         tree = self.site if self.sites.neighbours.get(root) == (self.site,) else root
-        origin = arrival.origin or root
+        origin = (arrival.origin if isinstance(arrival, RerootedArrival) else None) or root
         headers = {
             "document-id": document.document_id,
             "stream": document.stream,
