@@ -61,6 +61,8 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
     sites.admin.recreate(registrations, partitions=2)
     with pytest.raises(SettingsError, match="needs one partition and has 2"):
         require_topics(settings)
+    with pytest.raises(SettingsError, match="re-create it, and then register"):
+        sites.register("a", ("lost", "/*"))
 
 
 def test_lesser_risks_are_warnings(cluster: Cluster, tmp_path: Path, caplog) -> None:

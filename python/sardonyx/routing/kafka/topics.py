@@ -76,11 +76,13 @@ def require_topics(settings: SiteSettings) -> None:
 
 
 def require_registrations(settings: SiteSettings) -> None:
-    """Raise `SettingsError` if `registrations` is another application's, and `KafkaException` if it is missing.
+    """Raise `SettingsError` if `registrations` is another application's, or has to be re-created.
 
-    Only warns of its retention, which can still be changed after the write.
+    Raises `KafkaException` if it is missing. Only warns of its retention, which can still be changed after the write.
     """
     _refuse(list(foreign_topics(settings, ["registrations"])))
+    if (count := _partition_counts(settings).get("registrations", 1)) != 1:
+        raise SettingsError(_partitioned(settings.topic("registrations"), "registrations", count))
     for topic, config in clients.topic_configs(settings.cluster(), [settings.topic("registrations")]).items():
         if not keeps_records(config):
             LOG.warning("%s", _expires(topic, config))
@@ -102,7 +104,7 @@ def topic_problems(settings: SiteSettings) -> Iterator[str]:
     for kind in _TABLES:
         topic = settings.topic(kind)
         if there.get(kind, 1) != 1:
-            yield f"the topic {topic} needs one partition and has {there[kind]}: re-create it"
+            yield _partitioned(topic, kind, there[kind])
         if kind in configs and not keeps_records(configs[kind]):
             yield _expires(topic, configs[kind])
         elif kind in there and kind not in configs:
@@ -148,6 +150,11 @@ def _progress_bytes(settings: SiteSettings, partitions: int) -> int:
         progress.positions[f"{site} {'topic id':22}"] = dict.fromkeys(range(partitions), large)
         progress.counts.update({f"from {site}": large, f"to {site}": large})
     return len(progress.said())
+
+
+def _partitioned(topic: str, kind: str, count: int) -> str:
+    then = ", and then register its subscriptions and sources again" if kind == "registrations" else ""
+    return f"the topic {topic} needs one partition and has {count}: re-create it{then}"
 
 
 def _expires(topic: str, config: Mapping[str, str]) -> str:
