@@ -39,8 +39,9 @@ def test_batches(cluster: tuple[str, kafka.Line], tmp_path: Path, monkeypatch: p
     with pytest.raises(clients.KafkaException, match=r"transaction\.timeout\.ms"):
         writer.write(Rows(lambda: clients.producer(admin.cluster, f"sardonyx-{checkpoint_id(tmp_path)}")), 1)
     writer.write(Rows(), 1)
-    writer.write(Rows(), 1)
     assert "is skipped" not in caplog.text
+    writer.write(Rows(), 1)
+    assert "batch 1 is skipped" in caplog.text
     writer.write(Rows(), 0)
     assert "batch 0 is skipped" in caplog.text
     until(lambda: len(admin.read("batches")) >= 4, "both batches")

@@ -228,6 +228,9 @@ def test_a_single_run_by_outcome_replaces_only_a_single_run(spark, folder, caplo
     for replaces in (False, True):
         run_pipeline(settings(folder, **once, sink=sink), spark=spark)
         assert ("replacing the results" in caplog.text) == replaces
+    failing = {"path": str(folder / "in"), "document_id": "raise_error('the source failed')"}
+    with pytest.raises(Exception, match="the source failed"):
+        run_pipeline(settings(folder, **once, sink=sink, source=failing), spark=spark)
     assert pairs(read_results(spark, sink["path"])) == {("02.xml", "1"), (None, "2")}
     assert json.loads((folder / "a [b]/batch_id=0/_manifest.json").read_text())["counts"]["notifications"] == 1
     with pytest.raises(SettingsError, match="results of another run"):

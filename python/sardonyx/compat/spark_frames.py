@@ -21,7 +21,7 @@ from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, JoinProgres
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, pin, publish_generation
 from sardonyx.spark import join_state, joining, population
-from sardonyx.spark.checkpoint import checkpoint_path
+from sardonyx.spark.checkpoint import Checkpoint, checkpoint_path
 from sardonyx.spark.column_task import MatchTask
 from sardonyx.spark.column_udf import column_function
 from sardonyx.spark.columns import as_text, quoted
@@ -220,7 +220,7 @@ class JoinStream:
     ) -> None:  # fmt: skip
         self._directory, self._checkpoint, self._limits = directory, checkpoint_path(checkpoint), given_limits(limits)
         self._joins = joining.BatchJoins(directory, self._checkpoint, given_joins(joins), self._limits)
-        self._output_bytes = output_bytes
+        self._output_bytes, self._guard = output_bytes, Checkpoint(checkpoint, joins=True, allow_state_loss=True)
 
     oldest_batch = property(lambda self: join_state.oldest_batch(self._checkpoint))
     started = property(lambda self: self.oldest_batch is not None)
@@ -228,6 +228,7 @@ class JoinStream:
     @contextlib.contextmanager
     def joined(self, batch: DataFrame, batch_id: int) -> Iterator[JoinedBatch]:
         """Match and join a batch; a replay gives the same results."""
+        self._guard.enter(batch.sparkSession, batch_id)
         generation = pin(self._directory, self._checkpoint, batch_id)
         index, chosen = _shipped(generation, self._limits), selected(batch).persist()
         try:

@@ -41,12 +41,14 @@ class HadoopPath:
 
     def has(self, pattern: str) -> bool:
         """Whether anything in the directory matches a glob pattern."""
-        return bool(self._system.globStatus(self._make(self.glob(pattern))))
+        return bool(self._statuses(pattern))
 
-    def glob(self, pattern: str = "") -> str:
-        """A glob pattern below the directory, whose own name is taken literally."""
-        literal = "".join(f"\\{sign}" if sign in "\\*?[]{}" else sign for sign in str(self))
-        return f"{literal}/{pattern}"
+    def matching(self, pattern: str) -> list[str]:
+        """What matches a glob pattern, as paths for a reader. Given the pattern itself, Spark logs a stack trace."""
+        return [_escaped(status.getPath().toString()) for status in self._statuses(pattern) or ()]
+
+    def _statuses(self, pattern: str) -> Any:
+        return self._system.globStatus(self._make(f"{_escaped(str(self))}/{pattern}"))
 
     def read(self, name: str) -> bytes | None:
         """The content of a small file; `None` if there is none."""
@@ -69,5 +71,18 @@ class HadoopPath:
         finally:
             stream.close()
         self._system.delete(file, False)
-        if not self._system.rename(temporary, file):
-            raise OSError(f"cannot rename {temporary} to {file}")
+        self._rename(temporary, file)
+
+    def replace(self, source: str, target: str) -> None:
+        """Rename the subdirectory `source` to `target`, which is deleted first."""
+        self._system.delete(self._make(self._path, target), True)
+        self._rename(self._make(self._path, source), self._make(self._path, target))
+
+    def _rename(self, source: Any, target: Any) -> None:
+        if not self._system.rename(source, target):
+            raise OSError(f"cannot rename {source} to {target}")
+
+
+def _escaped(path: str) -> str:
+    """A glob pattern that matches only this path."""
+    return "".join(f"\\{sign}" if sign in "\\*?[]{}" else sign for sign in path)

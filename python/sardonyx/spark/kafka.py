@@ -49,8 +49,7 @@ class KafkaWriter:
         """Write rows with the columns `key` and `value`, unless this batch is in Kafka already.
 
         Raises `confluent_kafka.KafkaException`; then nothing of the batch is visible, and it can be written again.
-        Logs a warning when it skips a batch older than the last one, which Spark repeats only after losing its
-        checkpoint.
+        Logs a warning when it skips a batch: that is right after a crash, but not if Spark has lost its checkpoint.
         """
         from sardonyx.routing.kafka import clients
         from sardonyx.routing.kafka.outbox import committed
@@ -58,12 +57,11 @@ class KafkaWriter:
         if self._producer is None:
             self._producer = clients.producer(self._settings, self._name)
         written = committed(self._group, self._topic, [0])[0].offset
-        if written > batch_id + 1:
+        if written > batch_id:
             clients.LOG.warning(
                 "%s: batch %s is skipped, because this checkpoint has written up to batch %s. If the stream has "
                 "started over, give it a new checkpoint folder", self._topic, batch_id, written - 1,
             )  # fmt: skip
-        if written > batch_id:
             return
         with tempfile.TemporaryFile() as spool:
             count = 0

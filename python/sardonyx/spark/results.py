@@ -90,7 +90,7 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
 
     def load(pattern: str, schema: StructType) -> DataFrame:
         reader = spark.read.schema(StructType([*schema.fields, _BATCH_ID])).option("basePath", str(directory))
-        return reader.load(directory.glob(pattern), kind)
+        return reader.load(directory.matching(pattern), kind)
 
     if owner is None or not owner.by_outcome:
         parts = [load(batches, JOINED)] if directory.has(batches) else []
@@ -98,7 +98,7 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
         outcomes = "batch_id=*/outcome={notification,dead_letter}"
         parts = [load(outcomes, BY_OUTCOME)] if directory.has(outcomes) else []
         if directory.has(refused := "refused/generation=*.jsonl"):
-            parts.append(spark.read.schema(BY_OUTCOME).json(directory.glob(refused)))
+            parts.append(spark.read.schema(BY_OUTCOME).json(directory.matching(refused)))
         error = sf.when(sf.col("kind").isNotNull(), sf.struct(*REASON.names))
         parts = [part.withColumn("error", error) for part in parts]
     for part in parts:

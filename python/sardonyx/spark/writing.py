@@ -22,6 +22,7 @@ from sardonyx.spark.settings import FILE_FORMATS, PipelineSettings, SinkSettings
 __all__ = ["Sink", "open_sink"]
 
 _BATCH = re.compile(r"batch_id=(\d+)")
+_STAGING = "_sardonyx-staging"
 _TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
 _DELTA_COMMITS = "_delta_log/*.json"
@@ -179,14 +180,15 @@ class _BatchDirectories(Sink):
         """Write or replace the directory of a batch."""
         if Owner.of(self._directory) != self._owner:
             raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
-        writer = results.write
+        writer, name = results.write, f"batch_id={batch_id}"
         if self._owner.by_outcome:
-            writer = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome")
+            # A single run replaces results that no replay would bring back, so they stay until `finish`.
+            writer, name = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome"), _STAGING
         writer = writer.options(**self._settings.options).option("partitionOverwriteMode", "static")
-        writer.save(f"{self._directory}/batch_id={batch_id}", self._settings.format, "overwrite")
+        writer.save(f"{self._directory}/{name}", self._settings.format, "overwrite")
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
-        """Write the manifest and the refused subscriptions, in the layout that has them."""
+        """In the layout by outcome, write the manifest and the refused subscriptions, and publish the batch."""
         if not self._owner.by_outcome:
             return
         generation = {"generation": matcher.generation.number}
@@ -195,7 +197,8 @@ class _BatchDirectories(Sink):
             rows = ({"outcome": "dead_letter", **generation, **asdict(letter)} for letter in matcher.refused)
             self._directory.write(refused, "".join(f"{json.dumps(row)}\n" for row in rows))
         manifest = {"batch_id": batch_id, **generation, "counts": counts}
-        self._directory.write(f"batch_id={batch_id}/_manifest.json", json.dumps(manifest))
+        self._directory.write(f"{_STAGING}/_manifest.json", json.dumps(manifest))
+        self._directory.replace(_STAGING, f"batch_id={batch_id}")
 
 
 def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
