@@ -25,7 +25,7 @@ Cluster = tuple[str, kafka.Line]
 
 
 def route(*arguments: str | Path, code: int = 0) -> str:
-    done = CliRunner().invoke(main, ["route", *map(str, arguments)])
+    done = CliRunner().invoke(main, ["route", *map(str, arguments)], env={"COLUMNS": "80"})
     assert done.exit_code == code, (done.output, done.exception)
     return done.output
 
@@ -34,7 +34,9 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
     sites = Sites(tmp_path, cluster[0], [("a", "a")], make="")
     settings, file = sites.settings["a"], sites.files["a"]
     registrations, interests = map(settings.topic, ("registrations", "interests"))
-    assert "cleanup.policy=compact, 1 partition" in route("topics", file, code=1)
+    listed = route("topics", file, code=1)
+    assert f"{registrations} needs cleanup.policy=compact, 1 partition" in listed
+    assert all(topic in listed for topic in settings.own_topics())
     sites.admin.create(*settings.own_topics())
     sites.admin.configure(interests, {"cleanup.policy": "compact,delete"})
     sites.register("a", ("expired", "/*"))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from sardonyx.cli import codes, common
@@ -211,12 +211,13 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
         # Kafka may list new topics a moment later only.
         made = create_topics(settings, partitions, replicas or -1) if create else []
         missing = [] if create else missing_topics(settings.cluster(), settings.own_topics())
-        table, needs = Table("topic", "", "holds", "needs"), requirements(settings)
+        # People copy names and settings from here, so neither is cut off in a narrow terminal.
+        table = Table(Column("topic", no_wrap=True, overflow="fold"), "", "holds")
         for topic, about in settings.own_topics().items():
-            table.add_row(
-                topic, "made" if topic in made else "missing" if topic in missing else "", about, needs.get(topic, "")
-            )
+            table.add_row(topic, "made" if topic in made else "missing" if topic in missing else "", about)
     common.console().print(table)
+    for topic, needs in requirements(settings).items():
+        click.echo(f"{topic} needs {needs}")
     context.exit(codes.NOTHING if missing else codes.FOUND)
 
 
