@@ -29,6 +29,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.durable import write_bytes
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
+from sardonyx.folders import numbered
 from sardonyx.generations import Generation, pinned
 from sardonyx.settings import JoinSettings, Limits
 
@@ -262,8 +263,7 @@ class DurableJoins:
 
 
 def _numbers(folder: Path, name: str, suffix: str) -> list[int]:
-    numbers = (place.stem.removeprefix(f"{name}-") for place in folder.glob(f"{name}-*.{suffix}"))
-    return [int(number) for number in numbers if number.isdecimal()]
+    return [number for number, _ in numbered(folder, name, f".{suffix}")]
 
 
 def _read_unhashed(content: bytes) -> _Written:
