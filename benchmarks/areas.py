@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from benchmarks.measure import Figure, median_ms
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.service.areas import Areas, select
+from sardonyx.service.areas.selection import Areas, select
 
 __all__ = ["run"]
 

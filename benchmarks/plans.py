@@ -12,7 +12,7 @@ from typing import Any, Literal
 import pyarrow as pa
 
 from sardonyx import _core, workloads
-from sardonyx.schema import read_schema
+from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import StrategyName
 from sardonyx.workloads import load
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
-from tests.sql import postgresql
+from tests.support.servers import postgresql
 
 from benchmarks.measure import Figure
 from benchmarks.peers.sql_plans import PLANS, SqlPlans

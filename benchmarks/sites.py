@@ -10,8 +10,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 import sardonyx
 from benchmarks.measure import Figure

@@ -18,7 +18,7 @@ from benchmarks.data import alerts, distinct_paths, nitf_documents, table
 from benchmarks.measure import Figure, median_ms
 from benchmarks.plans import transformation_table
 from sardonyx import Broker
-from sardonyx.subscriptions import open_broker
+from sardonyx.broker import open_broker
 from sardonyx.workloads import load
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def _compare(
     spark: SparkSession, workload: str, broker: Broker, documents: list[bytes], megabytes: int, bar: float = 0.5
 ) -> Iterator[Figure]:
     from sardonyx.spark import matcher
-    from sardonyx.spark.column_task import notification_columns
+    from sardonyx.spark.column.task import notification_columns
 
     cores = len(os.sched_getaffinity(0))
     size = sum(map(len, documents))

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests import generated_data
-from tests.shared_data import ABSENT, IS_GENERATED
+from tests.support import generated_data
+from tests.support.shared_data import ABSENT, IS_GENERATED
 
 _COMMON = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}  # shared machines pause at any moment
 

@@ -15,14 +15,14 @@ import typing
 
 from sardonyx import errors
 from sardonyx._core import __version__
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, check
+from sardonyx.compat.modules import install as _install_old_modules
 from sardonyx.compat.names import old_names as _old_names
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
-from sardonyx.subscriptions import check
 
 __all__ = [
     "Broker",
@@ -46,6 +46,7 @@ __all__ = [
     "errors",
 ]
 
+_install_old_modules()
 
 if not typing.TYPE_CHECKING:  # type checkers would accept any name
     __getattr__ = _old_names(__name__)

@@ -105,7 +105,7 @@ class Index:
     ) -> Index:
         """An empty index; `xpush` holds options of that matcher, named as in `sardonyx.settings.XPushSettings`.
 
-        `strategy` is what the plans of transformations share, `dtd` what `sardonyx.schema.read_schema` says of a DTD;
+        `strategy` is what the plans of transformations share, `dtd` what `read_schema` says of a DTD;
         both change costs, never answers.
         """
     @property

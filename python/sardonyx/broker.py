@@ -18,22 +18,33 @@ from warnings import warn
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, compat, durable, payloads, tabular
-from sardonyx.batches import batches_of
+from sardonyx import _core, compat
 from sardonyx.compat.members import OldBroker
 from sardonyx.compat.settings import old_schema
-from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, UnknownSubscriptionError, from_core
+from sardonyx.errors import (
+    IndexFormatError,
+    SardonyxError,
+    SettingsError,
+    SubscriptionError,
+    UnknownSubscriptionError,
+    from_core,
+)
 from sardonyx.explanation import Explanation
+from sardonyx.inputs import payloads
+from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import JoinSession, sharing, to_microseconds
-from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
-from sardonyx.repeats import Registered, replaced
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
-from sardonyx.schema import read_schema
 from sardonyx.settings import BrokerSettings, MatcherName
-from sardonyx.tabular import Defaults
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.saved import require_index, split_sources
+from sardonyx.subscriptions.sources import batches_of
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system import durable
+from sardonyx.system.locations import local_path
 
-__all__ = ["Broker", "Routes"]
+__all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 
 _PUBLISH_DOCUMENTS = 1024
 """How many documents `publish_many` gathers at a time; enough to keep all threads at work, little to hold."""
@@ -117,9 +128,6 @@ class Broker(OldBroker):
         ...     Broker.open(file).match("<order/>")
         ['1']
         """
-        # It needs this class, too.
-        from sardonyx.subscriptions import open_broker
-
         broker, report = open_broker(sources, settings)
         broker._refused = report.refused
         told = list(report.warnings)
@@ -670,3 +678,62 @@ def _dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | st
             name = f"document {number + 1}"
         given.append((payload, stream, name, before))
     return given
+
+
+def check(query: str, **fields: Any) -> None:
+    """Check a query without registering it: raise the `SubscriptionError` that `register` would raise.
+
+    `fields` are those of `Subscription`, such as `language` and `namespaces`.
+
+    >>> check("/order[@total > 100]")
+    >>> check("/order[@total >")
+    Traceback (most recent call last):
+        ...
+    sardonyx.errors.QuerySyntaxError: ...
+    """
+    try:
+        Broker().register("query", query, **fields)
+    except SubscriptionError as error:
+        error.subscription_id = None
+        raise
+
+
+def load_index(path: str | os.PathLike[str], settings: BrokerSettings | None = None) -> Broker:
+    """`Broker.load` for a path given as subscriptions; the error for another kind of file lists the known formats."""
+    require_index(path)
+    return Broker.load(path, settings)
+
+
+@compat.keywords(paths="sources")
+def open_broker(
+    sources: Any,
+    settings: BrokerSettings | None = None,
+    *,
+    defaults: Defaults | None = None,
+    on_progress: Callable[[int], None] | None = None,
+) -> tuple[Broker, RegisterReport]:
+    """A broker with the subscriptions of files, folders, Arrow tables or a saved index, and what was refused.
+
+    `sources` is a path or an iterable of paths and tables. At most one may be a saved index; its subscriptions come
+    first, and others may replace them. Raises `SubscriptionFileError` and `IndexFormatError`.
+
+    >>> import pathlib, tempfile
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     file = pathlib.Path(folder, "queries.txt")
+    ...     _ = file.write_text("/a\\n/b[\\n")
+    ...     broker, report = open_broker(file)
+    >>> list(broker), report.registered, report.refused[0].subscription_id
+    (['1'], 1, '2')
+    """
+    index, batches = split_sources(sources, defaults)
+    broker = Broker(settings) if index is None else load_index(index, settings)
+    saved = len(broker)
+    report = broker.register_many(
+        batches,
+        on_progress=None if on_progress is None else (lambda done: on_progress(saved + done)),
+    )
+    registered = saved + report.registered
+    warnings = report.warnings
+    if overridden := registered - len(broker):
+        warnings += (f"{index}: {overridden:,} of its {saved:,} subscriptions are replaced by others of the same id",)
+    return broker, replace(report, registered=registered, warnings=warnings)

@@ -26,9 +26,9 @@ from typing import Any
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.compat.members import OldGeneration
-from sardonyx.durable import file_lock, fsync_path, read_json, write_json
 from sardonyx.errors import GenerationError
-from sardonyx.locations import local_path
+from sardonyx.system.durable import file_lock, fsync_path, read_json, write_json
+from sardonyx.system.locations import local_path
 
 __all__ = [
     "Generation",

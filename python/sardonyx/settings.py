@@ -375,6 +375,6 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
         # Reading it takes as long as importing all the rest of pydantic; most programs have nothing there.
         if not any(name.upper().startswith(PREFIX) for name in os.environ):
             return cls(**given)
-        from sardonyx.environment import read
+        from sardonyx.system.environment import read
 
-        return read(given)
+        return read(BrokerSettings, PREFIX, given)

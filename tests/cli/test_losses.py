@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from sardonyx.cli import codes, main
-from tests.closed import closed
+from tests.support.closed import closed
 
 
 @pytest.fixture(autouse=True)

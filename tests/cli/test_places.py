@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from sardonyx.cli import codes, main, places
 from sardonyx.errors import SettingsError
 from tests.cli.test_java import install
-from tests.closed import closed
+from tests.support.closed import closed
 
 
 @pytest.fixture(autouse=True)

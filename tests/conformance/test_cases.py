@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from sardonyx import _core, errors
-from tests import engine
-from tests.corpus_cases import payload
-from tests.shared_data import CASES, needs_cases
+from tests.support.cases.corpus_cases import payload
+from tests.support.drivers import engine
+from tests.support.shared_data import CASES, needs_cases
 
 pytestmark = needs_cases
 

@@ -6,8 +6,9 @@ import pytest
 from lxml import etree
 
 from sardonyx import _core, errors
-from tests import engine, libxml2
-from tests.corpus_cases import Case, load
+from tests.support.cases.corpus_cases import Case, load
+from tests.support.drivers import engine
+from tests.support.oracles import libxml2
 
 CASES = load()
 CASE_COUNT = 110

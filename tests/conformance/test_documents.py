@@ -8,8 +8,8 @@ import pytest
 from lxml import etree
 
 from sardonyx import _core, errors
-from tests import libxml2
-from tests.shared_data import DATA, needs_data
+from tests.support.oracles import libxml2
+from tests.support.shared_data import DATA, needs_data
 
 # Where the answers differ, and why the recommendation is on our side: path below docs/ to the reason.
 REFUSED_BY_US_ONLY: dict[str, str] = {}

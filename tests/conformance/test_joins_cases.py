@@ -11,12 +11,13 @@ import pytest
 
 from sardonyx import Broker, Document, errors
 from sardonyx.model import Notification
-from tests import join_cases, join_runs
-from tests.join_cases import Case, Row, Step
-from tests.join_queries import Subscription
-from tests.join_reader import read
-from tests.joins import Definition, canonical
-from tests.shared_data import needs_cases
+from tests.support.cases import join_cases
+from tests.support.cases.join_cases import Case, Row, Step
+from tests.support.drivers import join_runs
+from tests.support.oracles.join_queries import Subscription
+from tests.support.oracles.join_reader import read
+from tests.support.oracles.joins import Definition, canonical
+from tests.support.shared_data import needs_cases
 
 CASES = join_cases.load()
 CASE_COUNT = 76

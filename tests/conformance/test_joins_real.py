@@ -13,8 +13,8 @@ from lxml import etree
 
 from sardonyx import Broker, Document
 from sardonyx.settings import BrokerSettings, JoinSettings
-from tests import libxml2
-from tests.shared_data import DATA, needs_data
+from tests.support.oracles import libxml2
+from tests.support.shared_data import DATA, needs_data
 
 VOEVENT = {"v": "http://www.ivoa.net/xml/VOEvent/v2.0"}
 ATOM = {"a": "http://www.w3.org/2005/Atom"}

@@ -8,12 +8,14 @@ from typing import Any
 import pytest
 
 from sardonyx import errors
-from tests import engine, saxon, xquery_cases
-from tests.corpus_cases import payload
-from tests.engine import Outcome
-from tests.shared_data import CASES as SHARED
-from tests.shared_data import needs_cases
-from tests.xquery_cases import STATIC, Case
+from tests.support.cases import xquery_cases
+from tests.support.cases.corpus_cases import payload
+from tests.support.cases.xquery_cases import STATIC, Case
+from tests.support.drivers import engine
+from tests.support.drivers.engine import Outcome
+from tests.support.oracles import saxon
+from tests.support.shared_data import CASES as SHARED
+from tests.support.shared_data import needs_cases
 
 CASES = xquery_cases.load()
 CASE_COUNT = 71

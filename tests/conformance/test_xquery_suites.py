@@ -8,9 +8,11 @@ import pytest
 from lxml import etree
 
 from sardonyx import errors
-from tests import engine, qt3, saxon
-from tests.engine import Outcome
-from tests.shared_data import needs_data
+from tests.support.cases import qt3
+from tests.support.drivers import engine
+from tests.support.drivers.engine import Outcome
+from tests.support.oracles import saxon
+from tests.support.shared_data import needs_data
 
 pytestmark = needs_data
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from lxml import etree
 
-from tests import engine
-from tests.shared_data import DATA
+from tests.support.drivers import engine
+from tests.support.shared_data import DATA
 
 SUITE = DATA / "yfilter-1.0"
 QUERY_COUNTS = {"simple_paths": 200, "simple_predicates": 1000, "nested_paths": 1000}

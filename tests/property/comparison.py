@@ -8,12 +8,13 @@ from typing import Any
 from lxml import etree
 
 from sardonyx import _core, errors
-from tests import engine, libxml2, reference, reference_tree
-from tests.generators.documents import Document
-from tests.generators.expressions import NAMESPACES
-from tests.generators.reduce import reduce_pair
-from tests.generators.syntax import Expression
-from tests.reference_tree import Node
+from tests.support.drivers import engine
+from tests.support.generators.documents import Document
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.reduce import reduce_pair
+from tests.support.generators.syntax import Expression
+from tests.support.oracles import libxml2, reference, reference_tree
+from tests.support.oracles.reference_tree import Node
 
 
 @dataclass

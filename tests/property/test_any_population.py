@@ -8,13 +8,24 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Document, Subscription
-from tests.engine import MATCHERS, STRATEGIES
-from tests.generators.mixed import CALLS, LANGUAGES, NOON, SPELLINGS, STEP, STREAMS, Action, History, Mixed, history
-from tests.generators.mixed import smaller as smaller_histories
-from tests.generators.pick import RandomPick
-from tests.generators.reduce import smallest
-from tests.mixed_runs import JOINS, Alone, Fault, Oracle, Player
 from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers.engine import MATCHERS, STRATEGIES
+from tests.support.drivers.mixed_runs import JOINS, Alone, Fault, Oracle, Player
+from tests.support.generators.mixed import (
+    CALLS,
+    LANGUAGES,
+    NOON,
+    SPELLINGS,
+    STEP,
+    STREAMS,
+    Action,
+    History,
+    Mixed,
+    history,
+)
+from tests.support.generators.mixed import smaller as smaller_histories
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.reduce import smallest
 
 WANTED = max(20_000, PAIRS // 10)
 # Mostly small ones: they are quick, and what fails in them is read at once. 16 sizes meet all 15 ways to answer.

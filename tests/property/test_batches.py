@@ -7,12 +7,13 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import _core
-from tests import engine, libxml2
-from tests.generators import documents, populations
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import RandomPick
-from tests.generators.syntax import Expression
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents, populations
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.syntax import Expression
+from tests.support.oracles import libxml2
 
 BROKEN = (b"<a>", b"", b"<a/><b/>", b"\xff", b"<p:a/>", None)
 

@@ -3,12 +3,12 @@
 import re
 
 from sardonyx import _core
-from tests import engine
-from tests.generators import documents
-from tests.generators.documents import VALUES
-from tests.generators.expressions import NAMESPACES, Expressions, literal
-from tests.generators.pick import Pick, RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents
+from tests.support.generators.documents import VALUES
+from tests.support.generators.expressions import NAMESPACES, Expressions, literal
+from tests.support.generators.pick import Pick, RandomPick
 
 COMPUTED = (
     "//{n}[normalize-space(.)={s}]",

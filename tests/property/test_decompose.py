@@ -3,12 +3,13 @@
 import pyarrow as pa
 
 from sardonyx import _core
-from tests import engine, libxml2, reference_tree
-from tests.decomposed import Decomposed
-from tests.generators import documents, populations, xquery_populations
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents, populations, xquery_populations
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import RandomPick
+from tests.support.oracles import libxml2, reference_tree
+from tests.support.oracles.decomposed import Decomposed
 
 
 def test_filters() -> None:

@@ -6,13 +6,14 @@ import pytest
 from lxml import etree
 
 from sardonyx import _core
-from tests import engine, libxml2
-from tests.generators import documents
-from tests.generators.documents import Document
-from tests.generators.expressions import Expressions
-from tests.generators.pick import RandomPick
 from tests.property.comparison import same
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents
+from tests.support.generators.documents import Document
+from tests.support.generators.expressions import Expressions
+from tests.support.generators.pick import RandomPick
+from tests.support.oracles import libxml2
 
 
 def without_namespaces(text: str) -> str:

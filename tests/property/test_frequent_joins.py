@@ -10,12 +10,22 @@ import pytest
 
 from sardonyx import Broker, _core
 from sardonyx.settings import BrokerSettings, JoinSettings
-from tests import join_runs
-from tests.generators.joins import Action, Scenario
-from tests.join_queries import Block, Equality, Message, Operand, Operator, Pattern, Query, Step, Subscription
-from tests.join_text import to_text
-from tests.joins import Material
 from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers import join_runs
+from tests.support.generators.join_text import to_text
+from tests.support.generators.joins import Action, Scenario
+from tests.support.oracles.join_queries import (
+    Block,
+    Equality,
+    Message,
+    Operand,
+    Operator,
+    Pattern,
+    Query,
+    Step,
+    Subscription,
+)
+from tests.support.oracles.joins import Material
 
 pytestmark = pytest.mark.slow
 

@@ -8,13 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sardonyx import _core
-from tests import engine, libxml2, strategies
-from tests.generators import documents, populations
-from tests.generators.documents import Document
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import Pick, RandomPick
-from tests.generators.populations import Subscription
 from tests.property.profiles import PROFILE, SEED, property_settings
+from tests.support.drivers import engine
+from tests.support.generators import documents, populations, strategies
+from tests.support.generators.documents import Document
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import Pick, RandomPick
+from tests.support.generators.populations import Subscription
+from tests.support.oracles import libxml2
 
 STREAMS = (None, "S", "T", "U")
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, Document, errors
-from tests import join_runs
-from tests.generators.joins import Scenario, reduced, scenario
-from tests.joins import TooManyError
 from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers import join_runs
+from tests.support.generators.joins import Scenario, reduced, scenario
+from tests.support.oracles.joins import TooManyError
 
 SCENARIOS = min(PAIRS // 10, 2_000 + PAIRS // 100)
 SHOWN = 3

@@ -5,10 +5,10 @@ import re
 from lxml import etree
 
 from sardonyx import _core, errors
-from tests import libxml2
-from tests.generators import documents
-from tests.generators.pick import Pick, RandomPick
 from tests.property.profiles import PAIRS, SEED
+from tests.support.generators import documents
+from tests.support.generators.pick import Pick, RandomPick
+from tests.support.oracles import libxml2
 
 FRAGMENTS = (
     "<", ">", "/>", "</a>", "<a>", "&", "&amp;", "&#65;", "&#x0;", ";", '"', "'", "=", " ", "xmlns:p=''", "xmlns=''",

@@ -3,14 +3,13 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests import strategies
-from tests.generators import documents
-from tests.generators.documents import Document
-from tests.generators.expressions import Expressions
-from tests.generators.pick import RandomPick
-from tests.generators.syntax import Expression
 from tests.property.comparison import compare
 from tests.property.profiles import PAIRS, SEED, property_settings
+from tests.support.generators import documents, strategies
+from tests.support.generators.documents import Document
+from tests.support.generators.expressions import Expressions
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.syntax import Expression
 
 EXPRESSIONS_PER_DOCUMENT = 60
 

@@ -4,11 +4,11 @@ from collections import Counter
 
 import pyarrow as pa
 
-from tests import engine
-from tests.generators import documents
-from tests.generators.expressions import NAMESPACES, Expressions
-from tests.generators.pick import RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents
+from tests.support.generators.expressions import NAMESPACES, Expressions
+from tests.support.generators.pick import RandomPick
 
 FORMS = (
     "//{n}[{m} {o} '{v}']", "//{n}[{i}][{j}]", "/{n}[{i}]", "//@{n}/{m}", "//{n}[{m}[{i}] and {i}]", "//{n}/text()/{x}",

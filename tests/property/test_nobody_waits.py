@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.waiting import LONG
+from tests.support.drivers.waiting import LONG
 
 SECONDS = 2.0
 PAUSE_S = 0.1
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.alone  # merging works behind others: beside other test
 def test_nobody_waits(call: str, repository: Path, tmp_path: Path) -> None:
     """A publishing call with a join may wait for another one; nothing else waits for anything."""
     with (tmp_path / "said").open("w+") as said, (tmp_path / "errors").open("w+") as errors:
-        command = [sys.executable, "-m", "tests.waiting", call, str(SECONDS)]
+        command = [sys.executable, "-m", "tests.support.drivers.waiting", call, str(SECONDS)]
         process = subprocess.Popen(command, cwd=repository, stdout=said, stderr=errors)
         # How long this process, which does nothing, is kept from running: so noisy is the machine.
         noise, last = 0.0, time.perf_counter()

@@ -3,13 +3,13 @@
 import math
 from typing import Any
 
-from tests import libxml2, reference, reference_tree
-from tests.generators import documents
-from tests.generators.expressions import NAMESPACES, Expressions
-from tests.generators.pick import RandomPick
-from tests.generators.syntax import Expression
 from tests.property.comparison import expected_value
 from tests.property.profiles import PAIRS, SEED
+from tests.support.generators import documents
+from tests.support.generators.expressions import NAMESPACES, Expressions
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.syntax import Expression
+from tests.support.oracles import libxml2, reference, reference_tree
 
 
 def _expected(root: Any, expression: Expression) -> Any:

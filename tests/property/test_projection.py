@@ -8,12 +8,13 @@ from collections.abc import Mapping
 
 import pyarrow as pa
 
-from sardonyx import Broker, _core, tabular
-from tests import engine
-from tests.generators.mixed import Mixed
-from tests.generators.pick import RandomPick
-from tests.generators.xquery_groups import groups
+from sardonyx import Broker, _core
+from sardonyx.subscriptions import tabular
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators.mixed import Mixed
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.xquery_groups import groups
 
 PAIRS = PROFILE.pairs // 10
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, _core, errors
-from tests import engine
-from tests.generators import populations
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import populations
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import RandomPick
 
 
 @pytest.fixture

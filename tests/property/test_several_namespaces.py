@@ -5,11 +5,12 @@ from collections.abc import Mapping, Sequence
 
 from lxml import etree
 
-from tests import engine, libxml2
-from tests.generators import documents
-from tests.generators.expressions import Expressions
-from tests.generators.pick import RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents
+from tests.support.generators.expressions import Expressions
+from tests.support.generators.pick import RandomPick
+from tests.support.oracles import libxml2
 
 BINDINGS: tuple[Mapping[str, str | Sequence[str]], ...] = (
     {"p": ["urn:1", "urn:2"], "q": "urn:2", "r": "urn:1*", "z": ["urn:1/"]},

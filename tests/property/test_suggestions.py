@@ -6,8 +6,8 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from sardonyx import Broker
-from tests.generators.pick import RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.generators.pick import RandomPick
 
 COMPARED = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 SHAPES = (

@@ -16,7 +16,7 @@ Said = Mapping[str, Mapping[str, str | int]]
 @pytest.fixture(scope="module")
 def said(repository: Path) -> Said:
     """What a crowd of threads found wrong, and how often it called what; it has a process that can be given up."""
-    command = [sys.executable, "-m", "tests.crowd", str(PROFILE.seconds)]
+    command = [sys.executable, "-m", "tests.support.drivers.crowd", str(PROFILE.seconds)]
     done = subprocess.run(
         command, cwd=repository, capture_output=True, text=True, timeout=PROFILE.seconds + 90, check=False
     )

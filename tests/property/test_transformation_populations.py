@@ -6,10 +6,10 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
-from tests import engine
-from tests.generators.pick import RandomPick
-from tests.generators.xquery_populations import Overlapping, document, pool
 from tests.property.profiles import SEED
+from tests.support.drivers import engine
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.xquery_populations import Overlapping, document, pool
 
 POPULATIONS = int(os.environ.get("SARDONYX_TEST_POPULATIONS", "14"))
 SIZES = (2, 3, 5, 10, 30, 100, 250)

@@ -12,13 +12,14 @@ import pytest
 from lxml import etree
 
 from sardonyx import _core, errors
-from sardonyx.schema import read_schema
-from tests import engine, saxon
-from tests.engine import STRATEGIES
-from tests.generators.pick import RandomPick
-from tests.generators.xquery import Query
-from tests.generators.xquery_groups import Group, groups
+from sardonyx.inputs.element_graph import read_schema
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.drivers.engine import STRATEGIES
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.xquery import Query
+from tests.support.generators.xquery_groups import Group, groups
+from tests.support.oracles import saxon
 
 ROUNDS = max(2, PROFILE.populations // 10)
 PAIRS = 5_000

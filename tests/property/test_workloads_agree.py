@@ -10,7 +10,7 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, workloads
-from tests.shared_data import DATA
+from tests.support.shared_data import DATA
 
 YFILTER = DATA / "yfilter-1.0"
 SETS = ["distinct paths", "random paths", "predicates", "nested", "stock", "psd"]

@@ -69,6 +69,6 @@ def write_inputs() -> None:
     Path("more.jsonl.gz").write_bytes(gzip.compress(json.dumps({"payload": ORDER}).encode()))
     pq.write_table(pa.table({"payload": [ORDER]}), "orders.parquet")
     for name in ("order.dtd", "nitf-2-5.dtd"):
-        shutil.copy(ROOT / "tests" / "generators" / "news.dtd", name)
+        shutil.copy(ROOT / "tests" / "support" / "generators" / "news.dtd", name)
     for name in ("base.sdx", "queries.sdx"):
         Broker.open("queries.txt").save(name)

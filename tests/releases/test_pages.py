@@ -53,7 +53,7 @@ def test_examples(page: Path) -> None:
     names = {**vars(sardonyx), "datetime": datetime, "timedelta": timedelta} if page.name == "api.md" else {}
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError} if names else {}
     if page.name == "spark-api.md":
-        names = vars(pytest.importorskip("sardonyx.spark.settings"))
+        names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
     if page.name == "workloads.md":
         write_inputs()
     if "3cc8c1a" in page.parts:

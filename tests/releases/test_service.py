@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx.service.backup import restore
+from sardonyx.service.operations.backup import restore
 from tests.releases.writers.service import resume, settings_of
 
 FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "service"

@@ -108,7 +108,7 @@ def test_a_removed_adapter_is_noticed(monkeypatch):
     monkeypatch.delattr("sardonyx.compat.members.OldBroker.ids")
     monkeypatch.delitem(sardonyx.compat.names.NAMES["sardonyx.spark"], "match")
     monkeypatch.setattr(sardonyx.Broker, "explain", sardonyx.Broker.explain.__wrapped__)
-    monkeypatch.setattr("sardonyx.spark.population.prepare", sardonyx.spark.prepare.__wrapped__)
+    monkeypatch.setattr("sardonyx.spark.column.population.prepare", sardonyx.spark.prepare.__wrapped__)
     assert set(python_breaks("3cc8c1a")) >= {
         "sardonyx:Broker.ids is gone",
         "sardonyx.spark:match is gone",

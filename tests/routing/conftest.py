@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import kafka
 from tests.routing import kafka_sites
 from tests.support.kafka_admin import Administrator, Bystander
+from tests.support.servers import kafka
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

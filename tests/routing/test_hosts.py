@@ -8,11 +8,11 @@ from sardonyx import Broker, Document, Subscription
 from sardonyx.routing import Network
 from sardonyx.routing.hosts import choose_hosts
 from sardonyx.routing.interests import conditions
-from sardonyx.tabular import SCHEMA, row_of
-from tests.generators.mixed import Mixed
-from tests.generators.pick import RandomPick
+from sardonyx.subscriptions.tabular import SCHEMA, row_of
 from tests.property.profiles import PROFILE, SEED
 from tests.routing.test_network import SETTINGS, links
+from tests.support.generators.mixed import Mixed
+from tests.support.generators.pick import RandomPick
 
 
 def test_no_other_site_costs_links_less() -> None:

@@ -10,11 +10,11 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, Limits
 from sardonyx.errors import GenerationError
 from sardonyx.routing import Interests, Router, Sites
-from sardonyx.tabular import SCHEMA, row_of
-from tests.generators.mixed import NOON, STEP, STREAMS, Mixed
-from tests.generators.pick import RandomPick
-from tests.mixed_runs import ALONE
+from sardonyx.subscriptions.tabular import SCHEMA, row_of
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers.mixed_runs import ALONE
+from tests.support.generators.mixed import NOON, STEP, STREAMS, Mixed
+from tests.support.generators.pick import RandomPick
 
 
 def satisfied(queries: pa.Table, documents: list[Document]) -> list[bool]:

@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from sardonyx import Document
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 pytestmark = pytest.mark.slow
 

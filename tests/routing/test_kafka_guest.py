@@ -17,9 +17,9 @@ from sardonyx.routing.kafka import SiteSettings, clients, status
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.kafka.topics import create_topics, require_topics
 from sardonyx.routing.kafka.worker import Worker
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_admin import Administrator
+from tests.support.servers import kafka
 
 Cluster = tuple[str, kafka.Line]
 

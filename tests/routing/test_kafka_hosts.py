@@ -14,9 +14,9 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.routing.hosts import Host
 from sardonyx.routing.kafka import clients, hosts, status
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_acls import USUAL
+from tests.support.servers import kafka
 
 pytestmark = pytest.mark.slow
 

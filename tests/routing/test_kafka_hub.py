@@ -18,8 +18,8 @@ from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.outbox import Outbox
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.topics import require_topics
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 
 def step(links: int, offset: int) -> Progress:

@@ -14,9 +14,9 @@ import pytest
 
 from sardonyx import Broker
 from sardonyx.routing.kafka import clients, hosts, status
-from tests import kafka
 from tests.releases.writers import kafka as scenario
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 FIXTURE = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "kafka"
 

@@ -22,9 +22,9 @@ from sardonyx.routing.kafka.metrics import serve
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
-from tests import kafka
 from tests.releases.pages import blocks, label, versions
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 pytestmark = pytest.mark.slow
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, Document, Subscription
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
 pytestmark = [pytest.mark.spark, pytest.mark.timeout(1300)]

@@ -10,8 +10,8 @@ import pytest
 
 from sardonyx import Document
 from sardonyx.routing.kafka import catalog, clients, sizes, status, worker
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 FEED = (
     "<feed>" + "".join(f"<entry><id>{n}</id><title>News {n}</title></entry>" for n in range(30_000)) + "</feed>"

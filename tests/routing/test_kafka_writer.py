@@ -9,8 +9,8 @@ import pytest
 
 from sardonyx.routing.kafka import clients
 from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
-from tests import kafka
 from tests.support.kafka_admin import Administrator, until
+from tests.support.servers import kafka
 
 
 class Rows:

@@ -11,10 +11,10 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, Notification, Subscription
 from sardonyx.errors import SubscriptionError
 from sardonyx.routing import Network, parts, router
-from tests.generators.mixed import NOON, STEP, STREAMS, Mixed
-from tests.generators.pick import Pick, RandomPick
-from tests.mixed_runs import JOINS
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers.mixed_runs import JOINS
+from tests.support.generators.mixed import NOON, STEP, STREAMS, Mixed
+from tests.support.generators.pick import Pick, RandomPick
 
 SETTINGS = BrokerSettings(joins=JOINS, threads=1)
 

@@ -7,10 +7,10 @@ import pytest
 
 from sardonyx import Broker
 from sardonyx.routing import Partitions
-from sardonyx.tabular import SCHEMA, row_of
-from tests.generators.mixed import Mixed
-from tests.generators.pick import RandomPick
+from sardonyx.subscriptions.tabular import SCHEMA, row_of
 from tests.property.profiles import PROFILE, SEED
+from tests.support.generators.mixed import Mixed
+from tests.support.generators.pick import RandomPick
 
 
 def test_nobody_is_missed() -> None:

@@ -10,8 +10,8 @@ import pytest
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
-from sardonyx.spark.route_checkpoint import SiteCheckpoint
-from sardonyx.spark.routing import SparkRunner
+from sardonyx.spark.sites.checkpoint import SiteCheckpoint
+from sardonyx.spark.sites.runner import SparkRunner
 
 SITE = SiteSettings(site="a", clusters={"a": {}})
 

@@ -12,7 +12,7 @@ import pytest
 from sardonyx import Broker
 from sardonyx.routing import Router, Sites
 from sardonyx.settings import Limits
-from sardonyx.spark import route_task
+from sardonyx.spark.sites import task as route_task
 
 HEADERS = pa.list_(pa.struct([("key", pa.string()), ("value", pa.binary())]))
 

@@ -8,7 +8,7 @@ import pytest
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.spark.kafka_options import java_options
+from sardonyx.spark.sites.kafka_options import java_options
 
 CLUSTERS = {"a": {"bootstrap.servers": "one:9092"}, "b": {"bootstrap.servers": "two:9092"}}
 

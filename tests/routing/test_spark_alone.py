@@ -17,16 +17,16 @@ from sardonyx.routing import Record
 from sardonyx.routing.kafka import SiteSettings, clients
 from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.status import has_workers, status
-from tests import kafka
 from tests.routing.kafka_sites import Sites, until
+from tests.support.servers import kafka
 
 pytest.importorskip("pyspark")
 
 
 @contextmanager
 def all_but_spark(settings: SiteSettings, home: Path, joins: bool = False) -> Iterator[Any]:
-    from sardonyx.spark.route_checkpoint import SiteCheckpoint
-    from sardonyx.spark.routing import SparkRunner
+    from sardonyx.spark.sites.checkpoint import SiteCheckpoint
+    from sardonyx.spark.sites.runner import SparkRunner
 
     runner: Any = SparkRunner.__new__(SparkRunner)
     runner.settings, runner._home, runner._catalog, runner._offsets = settings, home, Catalog(settings), {}

@@ -7,11 +7,11 @@ from collections import Counter
 import pyarrow as pa
 
 from sardonyx import _core
-from tests import engine
-from tests.generators import documents, populations
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import Pick, RandomPick
 from tests.property.profiles import PROFILE, SEED
+from tests.support.drivers import engine
+from tests.support.generators import documents, populations
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import Pick, RandomPick
 
 
 def target(name: str) -> str:

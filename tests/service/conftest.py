@@ -16,10 +16,10 @@ import sqlalchemy as sa
 from fastapi.testclient import TestClient
 
 from sardonyx.service import Service, ServiceSettings, create_app
-from sardonyx.service.running import Server
+from sardonyx.service.operations.server import Server
 from tests.service.clock import SimulatedClock
-from tests.sql import postgresql
 from tests.support.databases import postgresql_in_use, sqlite_in_use
+from tests.support.servers import postgresql
 
 LOOPBACK = ("127.0.0.0/8",)
 

@@ -67,7 +67,7 @@ class Nursery:
 
 def main() -> None:
     """Start a service for each line of the input."""
-    import sardonyx.service.running  # noqa: F401  what takes long
+    import sardonyx.service.operations.server  # noqa: F401  what takes long
     from sardonyx.cli import main as command
 
     for line in sys.stdin:

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from sardonyx import Document, Subscription
-from tests.generators import documents, populations
-from tests.generators.expressions import NAMESPACES
-from tests.generators.pick import RandomPick
 from tests.service.conftest import Open
+from tests.support.generators import documents, populations
+from tests.support.generators.expressions import NAMESPACES
+from tests.support.generators.pick import RandomPick
 
 DRAFTS = 100
 DOCUMENTS = 100

@@ -11,8 +11,8 @@ from sardonyx import Document, Subscription
 from sardonyx.errors import InvalidFieldError
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.areas import Areas, document_area, select
-from sardonyx.service.geometry import read_area, read_many
+from sardonyx.service.areas.geometry import read_area, read_many
+from sardonyx.service.areas.selection import Areas, document_area, select
 from sardonyx.store import Delivery
 
 CAP = Profile.load("cap")

@@ -20,11 +20,15 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
 from sardonyx.errors import InvalidFieldError, SettingsError
-from sardonyx.service import ServiceSettings, endpoints, gate, running, upkeep
-from sardonyx.service.access import Keys
+from sardonyx.service import ServiceSettings
+from sardonyx.service.access import gate
+from sardonyx.service.access.keys import Keys
 from sardonyx.service.api import notifications
-from sardonyx.service.backup import backup, restore
 from sardonyx.service.clock import Clock
+from sardonyx.service.delivery import endpoints
+from sardonyx.service.operations import server as running
+from sardonyx.service.operations import upkeep
+from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
 from sardonyx.service.settings import StreamSettings
 from sardonyx.store import Delivery, Store, match_waiting, tables

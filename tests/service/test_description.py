@@ -12,7 +12,7 @@ import schemathesis
 from hypothesis import HealthCheck, Phase, given, settings
 from schemathesis.specs.openapi.checks import positive_data_acceptance
 
-from sardonyx.service.running import Server
+from sardonyx.service.operations.server import Server
 from tests.service.conftest import make, nothing_waits_for_the_database
 
 ENDLESS = "/v1/events"

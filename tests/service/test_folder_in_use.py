@@ -8,7 +8,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.backup import backup, restore
+from sardonyx.service.operations.backup import backup, restore
 
 
 def use(settings):

@@ -12,7 +12,9 @@ import aiohttp
 import pytest
 
 from sardonyx import Document, Subscription
-from sardonyx.service import Service, gate, running
+from sardonyx.service import Service
+from sardonyx.service.access import gate
+from sardonyx.service.operations import server as running
 from tests.service.conftest import Open, listening, make
 
 
@@ -66,7 +68,7 @@ def test_event_streams_miss_nothing(opened: Open, tmp_path: Path) -> None:
 
 def test_followers_that_are_slow_read_the_store(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """More notifications than anybody keeps in memory for a reader: none is missing, and the order is kept."""
-    monkeypatch.setattr("sardonyx.service.log._INBOX", 7)
+    monkeypatch.setattr("sardonyx.service.delivery.log._INBOX", 7)
 
     async def run() -> None:
         async with opened() as service:

@@ -16,15 +16,17 @@ from fastapi.routing import APIRoute
 from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.relational import install
-from sardonyx.service import ServiceSettings, counting, endpoints, search, upkeep
+from sardonyx.service import ServiceSettings
 from sardonyx.service.api import notifications
-from sardonyx.service.exclusive import Claim
+from sardonyx.service.delivery import endpoints
+from sardonyx.service.operations import upkeep
 from sardonyx.service.settings import StreamSettings
-from sardonyx.store import Delivery, Store, tables
+from sardonyx.store import Delivery, Store, counting, search, tables
+from sardonyx.store.claim import Claim
 from tests.service.conftest import Open, make, soon
 from tests.service.receiver import receiving
 from tests.support.databases import empty_database, sql
-from tests.support.pgbouncer import pooled
+from tests.support.servers.pgbouncer import pooled
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +35,7 @@ def test_documents_that_others_insert(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A document is matched by whoever writes it; subscriptions of the service count in the database too."""
-    monkeypatch.setattr("sardonyx.service.exclusive._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.claim._PATIENCE_SECONDS", 0.1)
 
     async def run() -> None:
         async with opened(store=database) as service, receiving() as receiver:
@@ -113,7 +115,7 @@ def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_pa
 
 def test_upkeep(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
-    monkeypatch.setattr("sardonyx.service.counting._WRITTEN_AT_A_TIME", 1)
+    monkeypatch.setattr("sardonyx.store.counting._WRITTEN_AT_A_TIME", 1)
     settings = ServiceSettings(data=tmp_path, streams={"s": StreamSettings(keep_days=1)})
     with Store(database) as store:
         with store.writing() as writing:
@@ -182,7 +184,7 @@ def test_two_services_in_two_schemas_behind_pgbouncer(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each has its store to itself, and leaves nothing in the pool's sessions."""
-    monkeypatch.setattr("sardonyx.service.exclusive._PATIENCE_SECONDS", 0.3)
+    monkeypatch.setattr("sardonyx.store.claim._PATIENCE_SECONDS", 0.3)
 
     async def run(url: str) -> None:
         other = make(tmp_path / "other", store=url, schema="two")

@@ -8,7 +8,7 @@ from lxml import etree
 from sardonyx import Broker, Subscription
 from sardonyx.errors import LimitError, SettingsError
 from sardonyx.profiles import Profile
-from tests.shared_data import DATA, needs_data
+from tests.support.shared_data import DATA, needs_data
 
 EXAMPLES = [(name, number) for name in Profile.names() for number in range(len(Profile.load(name).examples))]
 SAMPLES = [(name, sample) for name in Profile.names() for sample in Profile.load(name).samples()]

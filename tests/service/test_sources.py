@@ -19,15 +19,15 @@ from aiohttp.test_utils import TestServer
 from sardonyx import Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings, outgoing
-from sardonyx.service.records import StoredDocument
+from sardonyx.service.console.summary import sources
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources import feeds, folders
 from sardonyx.service.sources import run as run_sources
 from sardonyx.service.sources.feeds import FeedReader
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
-from sardonyx.service.summary import sources
 from sardonyx.store import tables
+from sardonyx.store.records import StoredDocument
 from tests.service.conftest import soon
 
 CAP = Profile.load("cap")

@@ -13,19 +13,19 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
-from tests import join_runs
-from tests.generators.joins import Action, Scenario
-from tests.join_queries import Message
-from tests.join_text import to_text
+from tests.support.drivers import join_runs
+from tests.support.generators.join_text import to_text
+from tests.support.generators.joins import Action, Scenario
+from tests.support.oracles.join_queries import Message
 
 from sardonyx import Broker, Limits, errors
 from sardonyx.generations import pin, publish_generation, unpin
 from sardonyx.model import Notification
 from sardonyx.settings import JoinSettings
-from sardonyx.spark import join_state
-from sardonyx.spark.column_task import WitnessTask
-from sardonyx.spark.join_state import DurableJoins, oldest_batch
-from sardonyx.spark.joining import joined_rows
+from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.joins.batch import joined_rows
+from sardonyx.spark.joins.state import DurableJoins, oldest_batch
 from sardonyx.spark.schemas import JOINED, arrow_type
 from sardonyx.spark.worker import IndexReference
 
@@ -47,7 +47,7 @@ class Told:
         return [row for row in self.rows[batch].to_pylist() if row["error"] is not None]
 
     def outcome(self) -> join_runs.Outcome:
-        """As `tests.join_runs` writes it, an entry a batch."""
+        """As `tests.support.drivers.join_runs` writes it, an entry a batch."""
         numbers = sorted(self.rows)
         made = {
             number: [

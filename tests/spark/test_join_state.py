@@ -18,17 +18,17 @@ import pytest
 
 pytest.importorskip("pyspark")
 from join_support import Driver, apply, batches_of, documents_of, expected
-from tests import join_runs
-from tests.generators.joins import Scenario, scenario
-from tests.join_queries import Message
-from tests.joins import TooManyError
 from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers import join_runs
+from tests.support.generators.joins import Scenario, scenario
+from tests.support.oracles.join_queries import Message
+from tests.support.oracles.joins import TooManyError
 
 from sardonyx import Broker
 from sardonyx.errors import JoinStateError
 from sardonyx.settings import JoinSettings
-from sardonyx.spark import join_state
-from sardonyx.spark.join_state import JoinEngine
+from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.joins.state import JoinEngine
 
 SCENARIOS = PAIRS // 400
 

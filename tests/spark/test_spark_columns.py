@@ -12,8 +12,8 @@ from spark_support import SUBSCRIPTIONS, drop, mixed_documents
 from sardonyx import Broker, Document, Limits, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.spark import dead_letter_rows, match_counts, matcher, notification_rows, prepare
-from sardonyx.spark.column_task import MatchTask
-from sardonyx.spark.shipping import ShippedIndex
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.task import MatchTask
 
 ROWS = [
     (7, "m1", "<order total='250'/>", "left"),

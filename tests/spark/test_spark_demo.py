@@ -14,11 +14,11 @@ pytest.importorskip("pyspark")
 from click.testing import CliRunner
 
 from sardonyx import BrokerSettings, Document, _core
+from sardonyx.broker import open_broker
 from sardonyx.cli import main
 from sardonyx.settings import JoinSettings
 from sardonyx.spark import dead_letter_rows, notification_rows
 from sardonyx.spark.demo import has_results
-from sardonyx.subscriptions import open_broker
 
 REPORTS = {"raised-flags", "signals", "sky-report"}
 MADE = REPORTS | {"located"}

@@ -9,7 +9,7 @@ from sardonyx.errors import SettingsError
 
 pytest.importorskip("pyspark")
 from sardonyx.spark import prepare
-from sardonyx.spark.followed import FollowedSubscriptions
+from sardonyx.spark.streams.followed import FollowedSubscriptions
 
 DTD = "<!ELEMENT a (b)> <!ELEMENT b (#PCDATA)>"
 SUBSCRIPTIONS = [("1", "for $a in /a return $a//b", "xquery"), ("2", "for $a in //a return $a/b", "xquery")]

@@ -15,7 +15,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from spark_support import drop, orders
-from tests import kafka
+from tests.support.servers import kafka
 
 START = """
 import sys
@@ -212,7 +212,7 @@ def test_delta_skips_no_new_documents_after_an_older_checkpoint_is_restored(tmp_
 
 INTO_KAFKA = """
 from sardonyx.spark import PipelineSettings, run_pipeline
-from sardonyx.spark.routing import CONNECTOR
+from sardonyx.spark.sites.runner import CONNECTOR
 
 options = {"kafka.bootstrap.servers": servers}
 sink = {"format": "kafka", "options": options | {"topic": "results"}}

@@ -12,8 +12,9 @@ from spark_support import drop
 
 from sardonyx import Subscription
 from sardonyx.model import notification_id
-from sardonyx.spark import PipelineSettings, join, joined_frame, prepare, read_results, run_pipeline
-from sardonyx.spark.column_task import ROW_RESULT_BYTES, notification_columns
+from sardonyx.spark import PipelineSettings, join, prepare, read_results, run_pipeline
+from sardonyx.spark.column.task import ROW_RESULT_BYTES, notification_columns
+from sardonyx.spark.joins import frames as joined_frame
 
 SHIPPED = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
 COLUMNS = {"payload": "payload", "document_id": "id", "timestamp": "at"}

@@ -13,7 +13,7 @@ from spark_support import drop, orders, pairs
 from sardonyx import Broker, Limits
 from sardonyx.errors import IndexFormatError
 from sardonyx.spark import match_each_batch, notification_rows
-from sardonyx.spark.followed import FollowedSubscriptions
+from sardonyx.spark.streams.followed import FollowedSubscriptions
 
 FILES = "path string, modificationTime timestamp, length long, content binary"
 

@@ -15,15 +15,17 @@ import pytest
 pytest.importorskip("pyspark")
 from join_support import Told, apply, batches_of, documents_of, expected, merged
 from pyspark.sql import functions as sf
-from tests import join_runs
-from tests.generators.joins import Action, Scenario, scenario
 from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers import join_runs
+from tests.support.generators.joins import Action, Scenario, scenario
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.generations import publish_generation
 from sardonyx.settings import BrokerSettings, JoinSettings
-from sardonyx.spark import join, join_state, joining, match_each_batch
+from sardonyx.spark import join, match_each_batch
+from sardonyx.spark.joins import batch as joining
+from sardonyx.spark.joins import state as join_state
 
 SCENARIOS = PAIRS // 300
 LATENESS_US = 45_000_000

@@ -14,7 +14,7 @@ from spark_support import drop
 
 from sardonyx import Limits
 from sardonyx.spark import dead_letter_rows, match_counts, matcher, record_rows
-from sardonyx.spark.records import SplitTask
+from sardonyx.spark.inputs.records import SplitTask
 
 RECORDS = b"""<?xml version="1.0"?>
 <!-- head -->

@@ -14,9 +14,9 @@ from spark_support import contents
 from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, put
 
 from sardonyx import Document
+from sardonyx.broker import open_broker
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.subscriptions import open_broker
 
 FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures"
 LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for sku in "BCD"]

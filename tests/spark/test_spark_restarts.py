@@ -17,9 +17,9 @@ from tests.releases.writers.spark import DOCUMENTS, SUBSCRIPTIONS, put
 from sardonyx.cli import codes, main
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.spark import PipelineSettings, match_each_batch, matcher, read_results, run_pipeline
-from sardonyx.spark.checkpoint import Checkpoint, checkpoint_path
 from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.writing import open_sink
+from sardonyx.spark.pipeline.writing import open_sink
+from sardonyx.spark.streams.checkpoint import Checkpoint, checkpoint_path
 
 URI = "viewfs://lake/d/x"
 COLUMNS = {"payload": "value", "document_id": "value"}

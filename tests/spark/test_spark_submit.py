@@ -14,8 +14,8 @@ import pytest
 from tests.support.loopback import LOG_VARIABLE
 
 from sardonyx import BrokerSettings, Document
+from sardonyx.broker import open_broker
 from sardonyx.cli import codes
-from sardonyx.subscriptions import open_broker
 
 MASTER = "local-cluster[2,1,1024]"
 JOINS = {"timestamps": {"alerts": "/*/Who/Date"}}

@@ -14,8 +14,8 @@ import pytest
 from sardonyx import Document
 from sardonyx.relational import Matcher, install, update
 from sardonyx.store import Store
-from tests.sql import postgresql
 from tests.support.databases import postgresql_in_use, sqlite_in_use
+from tests.support.servers import postgresql
 
 ALONE = "postgresql alone"
 SPARK = pytest.param("spark", marks=(pytest.mark.spark, pytest.mark.timeout(900)))

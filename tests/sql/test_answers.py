@@ -9,12 +9,12 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.reports import MatchReport
 from sardonyx.store import Store
-from tests.generators import documents as generated
-from tests.generators.mixed import history
-from tests.generators.pick import RandomPick
-from tests.generators.populations import NAMESPACES, subscription
 from tests.property.profiles import PROFILE, SEED
 from tests.sql.conftest import ENGINES, Open
+from tests.support.generators import documents as generated
+from tests.support.generators.mixed import history
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.populations import NAMESPACES, subscription
 
 SIZES = (5, 60, 20, 200)
 

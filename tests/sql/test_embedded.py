@@ -18,11 +18,11 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import notification_id
 from sardonyx.relational import install, listen, update
 from sardonyx.store import Store
-from tests.generators.documents import generate
-from tests.generators.mixed import DECLARATION
-from tests.generators.pick import RandomPick
-from tests.generators.populations import NAMESPACES, form
 from tests.property.profiles import PROFILE, SEED
+from tests.support.generators.documents import generate
+from tests.support.generators.mixed import DECLARATION
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.populations import NAMESPACES, form
 
 
 def insert(store: Store, documents: Iterable[Document]) -> None:

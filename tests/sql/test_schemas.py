@@ -16,13 +16,13 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen
 from sardonyx.service import ServiceSettings
-from sardonyx.service.backup import backup
+from sardonyx.service.operations.backup import backup
 from sardonyx.store import Store
 from sardonyx.store.namespace import Lock
 from tests.sql.test_embedded import insert, notified
 from tests.sql.test_ownership import command, exercise
 from tests.support.databases import snapshot, sql, unchanged
-from tests.support.pgbouncer import POOL_SIZE, in_all_sessions, pooled
+from tests.support.servers.pgbouncer import POOL_SIZE, in_all_sessions, pooled
 
 
 def run_all_commands(url: str, schema: str | None, folder: Path) -> None:
@@ -73,7 +73,7 @@ def test_invalid_schemas(postgresql_store: Store, database: str) -> None:
 
 def test_serve_takes_the_schema(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     started: list[ServiceSettings] = []
-    monkeypatch.setattr("sardonyx.service.running.run", lambda settings, _: started.append(settings))
+    monkeypatch.setattr("sardonyx.service.operations.server.run", lambda settings, _: started.append(settings))
     (tmp_path / "service.yaml").write_text("store: postgresql:///shop\nschema: one\n")
     for flag in ((), ("--schema", "two")):
         assert CliRunner().invoke(main, ["serve", "--config", str(tmp_path / "service.yaml"), *flag]).exit_code == 0

@@ -19,11 +19,11 @@ from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, update
 from sardonyx.store import Delivery, SavedIndex, Store, match_waiting, tables, waiting
-from tests.generators.documents import generate
-from tests.generators.pick import RandomPick
-from tests.generators.populations import NAMESPACES, form
 from tests.property.profiles import PROFILE, SEED
 from tests.sql.test_embedded import insert, plain
+from tests.support.generators.documents import generate
+from tests.support.generators.pick import RandomPick
+from tests.support.generators.populations import NAMESPACES, form
 
 SOON = timedelta(microseconds=1)
 

@@ -29,7 +29,7 @@ from confluent_kafka.admin import (
     NewTopic,
 )
 
-from tests import kafka
+from tests.support.servers import kafka
 
 PATIENCE_S = 240
 """How long to wait for what has to happen; a loaded machine takes its time."""

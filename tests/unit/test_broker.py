@@ -21,8 +21,8 @@ from sardonyx.errors import (
     UnsupportedError,
 )
 from sardonyx.model import notification_id
-from sardonyx.tabular import Defaults
-from tests import engine
+from sardonyx.subscriptions.tabular import Defaults
+from tests.support.drivers import engine
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
-from tests import engine
-from tests.decomposed import tables
+from tests.support.drivers import engine
+from tests.support.oracles.decomposed import tables
 
 
 def _leaves(query: str, **fields: Any) -> list[tuple[Any, ...]]:

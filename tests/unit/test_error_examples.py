@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
-from sardonyx.batches import read
 from sardonyx.cli.run import load_spark
 from sardonyx.errors import KINDS, SardonyxError
+from sardonyx.subscriptions.sources import read
 
 EXAMPLES: dict[str, Callable[[Path], object]] = {
     "not_well_formed": lambda _: Broker().match("<a><b></a>"),

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx.folders import Found, below, matching
-from tests.closed import closed
+from sardonyx.system.folders import Found, below, matching
+from tests.support.closed import closed
 
 
 @pytest.fixture

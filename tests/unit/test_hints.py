@@ -6,7 +6,7 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings
 from sardonyx.errors import CostLimitError
-from tests.shared_data import DATA
+from tests.support.shared_data import DATA
 
 CAP = {"cap": "urn:oasis:names:tc:emergency:cap:1.2"}
 OLD = "urn:oasis:names:tc:emergency:cap:1.1"

@@ -5,9 +5,10 @@ from random import Random
 
 import pytest
 
-from tests import join_runs
-from tests.generators.joins import Scenario, reduced, scenario
-from tests.join_queries import (
+from tests.support.drivers import join_runs
+from tests.support.generators.join_text import to_text, window_text
+from tests.support.generators.joins import Scenario, reduced, scenario
+from tests.support.oracles.join_queries import (
     Block,
     Content,
     Element,
@@ -21,9 +22,8 @@ from tests.join_queries import (
     Subscription,
     variables_of,
 )
-from tests.join_reader import read
-from tests.join_text import to_text, window_text
-from tests.joins import Definition, RefusedError, canonical
+from tests.support.oracles.join_reader import read
+from tests.support.oracles.joins import Definition, RefusedError, canonical
 
 S = 1_000_000
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx.errors import SettingsError
-from sardonyx.locations import local_path
+from sardonyx.system.locations import local_path
 
 
 @pytest.mark.parametrize("path", ["out", "/a/b", "runs/10:30", "a:b", "C:/data", "/data/s3a:/x", "50%20", "."])

@@ -11,7 +11,7 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.errors import InvalidFieldError, UnboundPrefixError
-from sardonyx.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults
 
 OLD, NEW = "urn:cap:1.1", "urn:cap:1.2"
 CAP = {"cap": [OLD, NEW], "any": "urn:cap:*"}

@@ -4,7 +4,7 @@ import pytest
 from lxml import etree
 
 from sardonyx import Broker, MatchedNode
-from tests.shared_data import DATA
+from tests.support.shared_data import DATA
 
 TEXT = "<?xml version='1.0'?>\n<r xmlns:p='urn:p'><é k='1'>ä&amp;<![CDATA[<]]></é><!--c--><?t d?><b/>🙂</r>"
 SOURCES = {

@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 
 from sardonyx import Broker, RegisterReport
-from sardonyx.subscriptions import open_broker
+from sardonyx.broker import open_broker
 
 QUERIES = {
     "xpath": "/a",

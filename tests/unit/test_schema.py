@@ -6,7 +6,7 @@ import pytest
 
 from sardonyx import Broker, BrokerSettings, XPushSettings
 from sardonyx.errors import SettingsError
-from sardonyx.schema import read_schema
+from sardonyx.inputs.element_graph import read_schema
 
 DTD = """
 <!ELEMENT report (head, figure*, note?)>

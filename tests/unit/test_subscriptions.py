@@ -13,11 +13,12 @@ import pyarrow.parquet as pq
 import pytest
 
 from sardonyx import Broker
-from sardonyx.batches import read
+from sardonyx.broker import open_broker
 from sardonyx.errors import IndexFormatError, SubscriptionFileError
-from sardonyx.subscriptions import is_index, open_broker
-from sardonyx.tabular import Defaults
-from tests.closed import closed
+from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.sources import read
+from sardonyx.subscriptions.tabular import Defaults
+from tests.support.closed import closed
 
 ROWS = [
     {"id": "one", "query": "/a"},

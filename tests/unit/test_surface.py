@@ -70,7 +70,7 @@ def test_everything_public_is_documented() -> None:
 
 def test_every_field_of_public_values_is_described() -> None:
     checked = 0
-    for name in ("model", "reports", "explanation", "tabular"):
+    for name in ("model", "reports", "explanation", "subscriptions/tabular"):
         tree = ast.parse((PACKAGE / f"{name}.py").read_text())
         for cls in (node for node in tree.body if isinstance(node, ast.ClassDef)):
             for field, after in zip(cls.body, cls.body[1:], strict=False):

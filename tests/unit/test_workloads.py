@@ -13,8 +13,8 @@ import pytest
 from lxml import etree
 
 from sardonyx import Broker
+from sardonyx.broker import open_broker
 from sardonyx.errors import MissingExtraError, SettingsError
-from sardonyx.subscriptions import open_broker
 from sardonyx.workloads import (
     SETS,
     DocumentShape,
@@ -28,7 +28,7 @@ from sardonyx.workloads import (
     transformations,
 )
 from sardonyx.workloads.files import DocumentsAs, SubscriptionsAs, write
-from tests.shared_data import DATA, needs_data
+from tests.support.shared_data import DATA, needs_data
 
 pytestmark = pytest.mark.slow
 

@@ -17,15 +17,14 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn
 from rich.table import Table
 from rich.text import Text
 
-from sardonyx import folders
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
 from sardonyx.explanation import printable
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings, Limits
-from sardonyx.subscriptions import open_broker
-from sardonyx.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system import folders
 
 SOURCES = click.Path(exists=True, path_type=Path)
 """An option for files or folders of subscriptions."""
@@ -97,7 +96,7 @@ def settings_from(**options: Any) -> BrokerSettings:
 
 
 @dataclass(frozen=True, slots=True)
-class Population:
+class OpenedSubscriptions:
     """What `-s` and its companions gave."""
 
     broker: Broker
@@ -108,7 +107,7 @@ class Population:
 
 def load_population(
     sources: Iterable[Path], namespaces: dict[str, str], ignore_namespaces: bool, settings: BrokerSettings
-) -> Population:
+) -> OpenedSubscriptions:
     """The broker for the options of `subscription_options`, with a bar on a terminal while a long one loads.
 
     Warnings on standard error name what was left out or replaced without being refused.
@@ -118,7 +117,7 @@ def load_population(
         broker, report = open_broker(sources, settings, defaults=defaults, on_progress=advance)
     for warning in report.warnings:
         warn(warning)
-    return Population(broker, report)
+    return OpenedSubscriptions(broker, report)
 
 
 def warn(message: str) -> None:

@@ -16,11 +16,11 @@ from rich.syntax import Syntax
 from rich.table import Table
 from rich.text import Text
 
+from sardonyx.broker import open_broker
 from sardonyx.cli import common
 from sardonyx.cli.run import load_spark
-from sardonyx.locations import local_path
 from sardonyx.model import Document
-from sardonyx.subscriptions import open_broker
+from sardonyx.system.locations import local_path
 
 _EXPLAINED = ("bright-bursts", "Fermi-GBM_Flt_Pos_2014-04-25T00_19_51.97_420077994_75-013.xml")
 """The subscription and the alert that the demonstration explains."""

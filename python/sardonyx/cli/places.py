@@ -9,9 +9,10 @@ from collections import deque
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from sardonyx.batches import read
+from sardonyx.broker import load_index
 from sardonyx.errors import SettingsError
-from sardonyx.subscriptions import is_index, load_index
+from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.sources import read
 
 _WILDCARD = re.compile(r"(?<!\\)[*?\[{]")
 

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.locations import redacted
 from sardonyx.model import Document
-from sardonyx.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.locations import redacted
 
 if TYPE_CHECKING:
     from sardonyx.store import Store

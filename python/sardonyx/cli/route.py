@@ -22,9 +22,9 @@ from sardonyx.cli.route_demo import demo
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.cli.route_subscriptions import subscribe, unsubscribe
 from sardonyx.cli.run import load_spark, spark_failures
-from sardonyx.ending import end_within
 from sardonyx.explanation import printable
 from sardonyx.model import DeadLetter
+from sardonyx.system.shutdown import end_within
 
 _END_SECONDS = 10.0
 """A transaction in hand has so long to end."""
@@ -79,7 +79,7 @@ def run(file: Path, metrics: int | None, checkpoint: Path | None, trigger: float
             runner = Worker(settings)
         else:
             load_spark()
-            from sardonyx.spark.routing import SparkRunner
+            from sardonyx.spark.sites.runner import SparkRunner
 
             runner, failures = SparkRunner(settings, checkpoint, trigger), spark_failures()
         stop_metrics: Callable[[], None] | None = None

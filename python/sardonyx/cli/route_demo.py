@@ -10,9 +10,9 @@ import click
 from rich.table import Table
 from rich.text import Text
 
+from sardonyx.broker import open_broker
 from sardonyx.cli import common
 from sardonyx.model import Document
-from sardonyx.subscriptions import open_broker
 
 SITES = {
     "greenbelt": ("fermi", "tests"),

@@ -14,9 +14,9 @@ import click
 from sardonyx.cli import codes, common, java, places
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import from_microseconds
-from sardonyx.locations import local_path
-from sardonyx.schema import read_schema
+from sardonyx.system.locations import local_path
 
 if TYPE_CHECKING:
     from sardonyx.spark import BatchReport, PipelineSettings
@@ -191,7 +191,7 @@ def read_yaml(path: Path) -> dict[str, Any]:
 def _check(settings: PipelineSettings) -> None:
     """Raise what is wrong with the places that a pipeline names, before Spark starts, which is slow to tell."""
     from sardonyx.generations import is_published
-    from sardonyx.spark.population import local_dtd
+    from sardonyx.spark.column.population import local_dtd
 
     is_local = places.default_file_system_is_local(settings.spark)
     if settings.source.path is not None and is_local:

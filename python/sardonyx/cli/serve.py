@@ -51,7 +51,7 @@ def serve(
     with common.failures():
         # Its packages are an extra, and take a while to load.
         from sardonyx.service import ServiceSettings
-        from sardonyx.service.running import run
+        from sardonyx.service.operations.server import run
 
         given: dict[str, Any] = {"data": data, "port": port, "schema": schema}
         settings = ServiceSettings.read(config, **given)
@@ -79,7 +79,7 @@ def backup(file: Path, data: Path | None, config: str | None) -> None:
     """
     with common.failures():
         from sardonyx.service import ServiceSettings
-        from sardonyx.service.backup import backup
+        from sardonyx.service.operations.backup import backup
 
         size = backup(ServiceSettings.read(config, data=data), file)
     click.echo(f"{file}: {common.counted(size, 'byte')}, checked")
@@ -100,7 +100,7 @@ def restore(file: Path, data: Path | None, config: str | None) -> None:
     """
     with common.failures():
         from sardonyx.service import ServiceSettings
-        from sardonyx.service.backup import restore
+        from sardonyx.service.operations.backup import restore
 
         size = restore(ServiceSettings.read(config, data=data), file)
     click.echo(f"restored {common.counted(size, 'byte')}")

@@ -21,7 +21,7 @@ _SOURCES = _adapted("spark_sources", read_documents="spark.read", stream_documen
 
 NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx": {
-        "open_broker": ("subscriptions:open_broker", "Broker.open"),
+        "open_broker": ("broker:open_broker", "Broker.open"),
         "config": ("config:", "sardonyx.settings"),
     },
     "sardonyx.config": {
@@ -34,9 +34,9 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
         **_adapted("explanations", Clause="Part", Operator="Part", JoinLine="Part"),
     },
     "sardonyx.joins.reference": _moved("relational.joins.reference", "JoinQuery JoinReference Match"),
-    "sardonyx.workloads": {"dtd": ("workloads.dtd:", "sardonyx.dtd")},
+    "sardonyx.workloads": {"dtd": ("workloads.dtd:", "sardonyx.inputs.dtd")},
     "sardonyx.workloads.dtd": {
-        **_moved("dtd", "Attribute Element Grammar Particle load_lxml read"),
+        **_moved("inputs.dtd", "Attribute Element Grammar Particle load_lxml read"),
         **_adapted("settings", element_graph="BrokerSettings(dtd=...)"),
     },
     "sardonyx.spark": {
@@ -53,6 +53,11 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
         **_adapted("spark_pipeline", sink_totals="BatchReport.counts", PipelineError="pyspark.errors.PySparkException"),
         **_SOURCES,
     },
+    "sardonyx.subscriptions": _moved("broker", "check load_index open_broker"),
+    "sardonyx.service.access": _moved("service.access.keys", "Key Keys"),
+    "sardonyx.service.areas": _moved("service.areas.selection", "Areas select"),
+    "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
+    "sardonyx.spark.pipeline": _moved("spark", "BatchReport run_pipeline"),
     "sardonyx.spark.sources": {**_SOURCES, **_adapted("spark_sources", empty_documents="run_pipeline")},
     "sardonyx.spark.versions": _moved(
         "generations", "Generation clean current is_published pin pinned publish_generation unpin"

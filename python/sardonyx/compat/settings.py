@@ -13,7 +13,7 @@ from pydantic import NonNegativeInt, ValidationError, model_validator
 
 from sardonyx.compat import attribute, deprecated_parameters, warn
 from sardonyx.errors import SettingsError
-from sardonyx.schema import read_schema
+from sardonyx.inputs.element_graph import read_schema
 
 _OLD_FIELDS: dict[str, tuple[str, Any]] = {
     "lateness_us": ("lateness", NonNegativeInt),

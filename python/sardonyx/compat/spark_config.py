@@ -11,9 +11,9 @@ from pydantic import BeforeValidator, Field, NonNegativeFloat, PositiveInt, mode
 
 from sardonyx.compat.settings import OldSettings
 from sardonyx.errors import SettingsError
-from sardonyx.locations import local_path
 from sardonyx.settings import JoinSettings, Limits, MatcherName, Settings
-from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
+from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
+from sardonyx.system.locations import local_path
 
 _Path = Annotated[str, BeforeValidator(lambda value: os.fspath(value) if isinstance(value, os.PathLike) else value)]
 _Text = Annotated[str, BeforeValidator(lambda value: str(value).lower() if isinstance(value, bool) else str(value))]

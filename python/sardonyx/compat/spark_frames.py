@@ -20,15 +20,17 @@ from sardonyx.compat import warn
 from sardonyx.compat.spark_progress import JOIN_COUNTS, BatchCounts, JoinProgress
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, pin, publish_generation
-from sardonyx.spark import join_state, joining, population
-from sardonyx.spark.checkpoint import Checkpoint, checkpoint_path
-from sardonyx.spark.column_task import MatchTask
-from sardonyx.spark.column_udf import column_function
-from sardonyx.spark.columns import as_text, quoted
-from sardonyx.spark.population import Population, given_joins, given_limits
-from sardonyx.spark.results import BY_OUTCOME, outcome_rows
+from sardonyx.spark.column import population
+from sardonyx.spark.column.functions import as_text, quoted
+from sardonyx.spark.column.population import Population, given_joins, given_limits
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.column.udf import column_function
+from sardonyx.spark.joins import batch as joining
+from sardonyx.spark.joins import state as join_state
+from sardonyx.spark.pipeline.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.schemas import MATCHES
-from sardonyx.spark.shipping import ShippedIndex
+from sardonyx.spark.streams.checkpoint import Checkpoint, checkpoint_path
 from sardonyx.spark.worker import OUTPUT_BYTES
 
 NOTIFICATIONS = BY_OUTCOME.names[:6]

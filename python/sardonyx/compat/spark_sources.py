@@ -15,10 +15,10 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.compat.spark_config import SourceConfig
-from sardonyx.locations import uri_scheme
-from sardonyx.spark.population import given_limits
-from sardonyx.spark.reading import _below, source_documents
-from sardonyx.spark.settings import PipelineSettings
+from sardonyx.spark.column.population import given_limits
+from sardonyx.spark.pipeline.reading import _below, source_documents
+from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.system.locations import uri_scheme
 
 _COLUMNS = "document_id string, payload {}, stream string, timestamp timestamp, source_error string"
 _NOT_JSON = json.dumps({"kind": "source_format", "message": "the line is not a JSON object of a document"})

@@ -9,7 +9,7 @@ from importlib.resources import files
 from sardonyx.errors import SettingsError
 from sardonyx.relational.databases import connected
 from sardonyx.relational.listening import START, Position, listen
-from sardonyx.relational.population import Population
+from sardonyx.relational.population import MatchingTables
 from sardonyx.relational.tables import MATCHING
 from sardonyx.store import Store
 from sardonyx.store.catalog import Catalog
@@ -78,7 +78,7 @@ def install(store: Store) -> None:
             check_installing(connection.catalog)
             if problem := _encoding_problem(connection.catalog):
                 _log.warning("%s", problem)
-        population = Population(store, connection)
+        population = MatchingTables(store, connection)
         with connection.transaction(writes=True):
             # Nobody may match a document with half-filled tables. Whoever inserts one locks `document` first, too.
             connection.execute("LOCK TABLE document IN SHARE ROW EXCLUSIVE MODE")

@@ -13,12 +13,12 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import payloads
 from sardonyx.errors import SettingsError
+from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document
 from sardonyx.relational.databases import Connection, Reader, connected
 from sardonyx.relational.documents import Shredder
-from sardonyx.relational.population import Population
+from sardonyx.relational.population import MatchingTables
 from sardonyx.relational.steps import DECIDED, STEPS, UNDECIDED, translated
 from sardonyx.relational.verifier import Verifier
 from sardonyx.reports import MatchReport, PublishReport
@@ -80,7 +80,7 @@ class Matcher:
         writer, self._reader = _connect(store, database, schema)
         self._writer = writer
         try:
-            self.population = Population(store, writer)
+            self.population = MatchingTables(store, writer)
         except BaseException:
             self.close()
             raise

@@ -18,7 +18,7 @@ from sardonyx.relational.filters import Integers, filters_of
 from sardonyx.relational.tables import CONDITIONS, DELAYED, RANGES, TABLES
 from sardonyx.store import Store
 
-__all__ = ["Population", "update"]
+__all__ = ["MatchingTables", "update"]
 
 _FILTERS = ("range_filter", "condition_filter")
 _MANY = 50_000
@@ -29,7 +29,7 @@ _UNUSED = 1000
 """So many subscriptions have to be removed, at least, before unused conditions are looked for."""
 
 
-class Population:
+class MatchingTables:
     """Applies the changes of a store to the tables of matching, each time in one transaction."""
 
     def __init__(self, store: Store, connection: Connection) -> None:
@@ -216,6 +216,6 @@ def update(store: Store, on_progress: Callable[[int], None] | None = None, *, pa
     """
     connection = connected(store)
     try:
-        return Population(store, connection).update(on_progress, patience)
+        return MatchingTables(store, connection).update(on_progress, patience)
     finally:
         connection.close()

@@ -10,8 +10,9 @@ from typing import Any
 
 import pyarrow as pa
 
-from sardonyx import _core, tabular
+from sardonyx import _core
 from sardonyx.routing.paths import query_of, shortened, steps_of
+from sardonyx.subscriptions import tabular
 
 __all__ = ["generalised"]
 
@@ -52,7 +53,7 @@ def generalised(queries: list[dict[str, Any]], most_queries: int) -> list[dict[s
 
     Those that differ least become one first: where many ask for the same path with different predicates, the path is
     left; if there are still too many, paths lose their last steps, and in the end streams. Queries are rows of
-    `sardonyx.tabular.SCHEMA` without ids. Raises `ValueError` for a number below 1.
+    `tabular.SCHEMA` without ids. Raises `ValueError` for a number below 1.
 
     >>> orders = [{"query": f"/order[item = {number}]"} for number in range(9)]
     >>> [one["query"] for one in generalised([*orders, {"query": "/offer[@new]"}], 2)]

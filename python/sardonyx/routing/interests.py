@@ -9,8 +9,9 @@ from dataclasses import dataclass, replace
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, tabular
+from sardonyx import _core
 from sardonyx.routing.generalisation import generalised
+from sardonyx.subscriptions import tabular
 
 __all__ = ["EVERYTHING", "QUERIES", "Change", "Interests", "conditions"]
 
@@ -70,7 +71,7 @@ class Interests:
 
     @classmethod
     def of(cls, site: str, generation: int, subscriptions: pa.Table) -> Interests:
-        """The interests of a site with these subscriptions (`sardonyx.tabular.SCHEMA`), as its broker accepted them."""
+        """The interests of a site with these subscriptions (`tabular.SCHEMA`), as its broker accepted them."""
         return cls(site, generation, conditions(subscriptions))
 
     def aggregated(self, most_queries: int | None = None) -> Interests:
@@ -147,7 +148,7 @@ class Change:
 
     @classmethod
     def of(cls, site: str, generation: int, subscriptions: pa.Table, withdrawn: Iterable[str] = ()) -> Change:
-        """The change from the generation before: new subscriptions (`sardonyx.tabular.SCHEMA`), and ids that left."""
+        """The change from the generation before: new subscriptions (`tabular.SCHEMA`), and ids that left."""
         return cls(site, generation - 1, generation, conditions(subscriptions), tuple(withdrawn))
 
 

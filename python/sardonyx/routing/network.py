@@ -11,14 +11,15 @@ from typing import Any
 
 import pyarrow as pa
 
-from sardonyx import payloads, tabular
 from sardonyx.broker import Broker
+from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.routing.interests import QUERIES, Change, Interests
 from sardonyx.routing.records import Arrival, Received, Record, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings
+from sardonyx.subscriptions import tabular
 
 __all__ = ["Delivery", "Network"]
 

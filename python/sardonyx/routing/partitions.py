@@ -18,7 +18,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, payloads
+from sardonyx import _core
+from sardonyx.inputs import payloads
 
 __all__ = ["ExclusivePath", "Partitions"]
 
@@ -63,7 +64,7 @@ class Partitions:
     def of(cls, subscriptions: pa.Table, count: int, most_paths: int = 10) -> Partitions:
         """Partitions for a population: those paths that cover most of it, and partitions by how much each covers.
 
-        `subscriptions` has the columns of `sardonyx.tabular.SCHEMA`. Raises `ValueError` for less than two partitions.
+        `subscriptions` has the columns of `tabular.SCHEMA`. Raises `ValueError` for less than two partitions.
         """
         if count < 2:
             raise ValueError(f"count is {count}; there must be at least 2 partitions")

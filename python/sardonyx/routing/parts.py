@@ -16,9 +16,10 @@ from functools import lru_cache
 
 import pyarrow as pa
 
-from sardonyx import _core, tabular
+from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.routing.interests import conditions
+from sardonyx.subscriptions import tabular
 
 __all__ = ["IN_PARTS", "Part", "needed", "part_of", "read_needs"]
 

@@ -10,17 +10,18 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import payloads, tabular
 from sardonyx.broker import Broker, Routes
-from sardonyx.durable import read_json, write_json
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
+from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import IN_PARTS, Part, needed, part_of, read_needs
 from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings
+from sardonyx.subscriptions import tabular
+from sardonyx.system.durable import read_json, write_json
 
 __all__ = ["Router"]
 

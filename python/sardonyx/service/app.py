@@ -14,8 +14,8 @@ from fastapi import FastAPI
 
 from sardonyx import __version__
 from sardonyx.service import api
+from sardonyx.service.access.gate import Gate
 from sardonyx.service.api.shortcut import Shortcut
-from sardonyx.service.gate import Gate
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
 

@@ -19,11 +19,11 @@ import sqlalchemy as sa
 from sardonyx import errors
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.service.joins import JoinMemory
-from sardonyx.service.population import Population
-from sardonyx.service.records import Published
+from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Store, batches, tables
 from sardonyx.store.documents import Match, let_wait, match_here, refusal, runs, write_documents, write_news
+from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.records import Published
 from sardonyx.store.store import version_of
 
 __all__ = ["BusyError", "Publisher"]
@@ -69,7 +69,7 @@ class Publisher:
     def __init__(
         self,
         store: Store,
-        population: Population,
+        population: LiveSubscriptions,
         joins: JoinMemory,
         on_news: Callable[[], None],
         observe: Callable[[float], None],
@@ -185,7 +185,7 @@ def _size(documents: Sequence[Document]) -> int:
 
 
 def _write_run(
-    connection: sa.Connection, run: Sequence[Document], population: Population, also: Mapping[str, Sequence[str]]
+    connection: sa.Connection, run: Sequence[Document], population: LiveSubscriptions, also: Mapping[str, Sequence[str]]
 ) -> list[Published]:
     """Write and match documents with different ids, in a transaction that somebody else commits."""
     broker, version = population.broker, population.index.version
@@ -288,7 +288,7 @@ def _answers(
 
 
 def _chosen(
-    new: Sequence[Document], found: _Found, population: Population, also: Mapping[str, Sequence[str]]
+    new: Sequence[Document], found: _Found, population: LiveSubscriptions, also: Mapping[str, Sequence[str]]
 ) -> _Found:
     """The notifications of each document that somebody wants."""
     for document in new:

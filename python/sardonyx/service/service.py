@@ -27,25 +27,27 @@ from sardonyx.explanation import Explanation
 from sardonyx.model import DeadLetter, Document, Subscription, notification_id
 from sardonyx.profiles import Profile
 from sardonyx.reports import RegisterReport
-from sardonyx.service import exclusive, search, trying, upkeep
-from sardonyx.service.access import Keys, read_key_file
-from sardonyx.service.areas import Areas, select
+from sardonyx.service import backtesting
+from sardonyx.service.access.keys import Keys, read_key_file
+from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.clock import Clock
-from sardonyx.service.counting import NOTICES, count_matches
-from sardonyx.service.delivery import Delivery
-from sardonyx.service.geometry import read_area
-from sardonyx.service.joins import JoinMemory
-from sardonyx.service.log import Log
-from sardonyx.service.metrics import Metrics
-from sardonyx.service.opening import open_store
-from sardonyx.service.population import Population
+from sardonyx.service.delivery.dispatcher import Dispatcher
+from sardonyx.service.delivery.log import Log
+from sardonyx.service.operations import upkeep
+from sardonyx.service.operations.metrics import Metrics
+from sardonyx.service.operations.opening import open_store
 from sardonyx.service.publishing import Publisher
-from sardonyx.service.queries import Queries
-from sardonyx.service.records import Backtest, Published, Registered
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import batches, match_waiting
-from sardonyx.tabular import Defaults
+from sardonyx.store import batches, match_waiting, search
+from sardonyx.store.claim import Claim
+from sardonyx.store.counting import NOTICES, count_matches
+from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.queries import Queries
+from sardonyx.store.records import Backtest, Published, Registered
+from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Service"]
 
@@ -80,11 +82,11 @@ class Service(Queries):
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         super().__init__(open_store(self.settings), self.settings.broker)
         search.prepare(self.store)
-        self.population = Population(self.store, self.settings)
+        self.population = LiveSubscriptions(self.store, self.settings)
         self.keys = Keys(self.store, self.settings, self.clock)
         self.metrics = Metrics(self)
         self.log = Log(self.store)
-        self.delivery = Delivery(
+        self.delivery = Dispatcher(
             self.store, self.log, self.clock, self.settings.allowed_networks, self._tell, self.metrics.answered
         )
         self.joins = JoinMemory(self.store, self.population.index, self.settings.data / "joins")
@@ -95,7 +97,7 @@ class Service(Queries):
         self.open_streams = 0
         self.changing_endpoints = asyncio.Lock()
         self._counting = asyncio.Lock()
-        self._claim: exclusive.Claim | None = None
+        self._claim: Claim | None = None
         self._is_displaced = False
         self._tasks: list[asyncio.Task[None]] = []
 
@@ -107,7 +109,7 @@ class Service(Queries):
     def claim(self) -> None:
         """Keep other processes from delivering what this one will. Raises `SettingsError` if one does so already."""
         if self._claim is None:
-            self._claim = exclusive.Claim(self.store, self.settings.data)
+            self._claim = Claim(self.store, self.settings.data)
 
     async def keep_claim(self) -> None:
         """Stop delivering if another process took over, as it can after a restart of the database."""
@@ -235,7 +237,7 @@ class Service(Queries):
             raise reason
         area = None if wishes is None else wishes.area
         lag = self.population.update_database()
-        warnings = (*report.warnings, *lag, *trying.warnings(self, subscription, area, self.profile))
+        warnings = (*report.warnings, *lag, *backtesting.warnings(self, subscription, area, self.profile))
         return Registered(subscription.subscription_id, report.generation, known is None, warnings)
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -334,14 +336,14 @@ class Service(Queries):
             subscription, area = known.subscription, known.area
         subscription = self.population.complete(subscription)
         said = self.broker.explain(subscription, document)
-        return said if area is None else trying.with_area(said, subscription, document, area, self.profile)
+        return said if area is None else backtesting.with_area(said, subscription, document, area, self.profile)
 
     def backtest(self, draft: Subscription, *, documents: int = 1000, area: str | None = None) -> Backtest:
         """Which of the newest stored documents a draft would have matched. Raises `SubscriptionError`."""
         draft = self.population.complete(draft)
         own = Areas()
         own.update({draft.subscription_id: area})
-        return trying.backtest(
+        return backtesting.backtest(
             self,
             draft,
             documents,

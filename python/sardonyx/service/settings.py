@@ -13,8 +13,8 @@ from pydantic import AfterValidator, Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
-from sardonyx.locations import local_path
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.system.locations import local_path
 
 __all__ = ["ServiceSettings", "SourceSettings", "StreamSettings"]
 

@@ -21,35 +21,35 @@ from typing import TYPE_CHECKING, Any
 from sardonyx.compat.names import old_names
 
 if TYPE_CHECKING:
-    from sardonyx.spark.columns import Matcher, dead_letter_rows, match_counts, matcher, notification_rows
-    from sardonyx.spark.following import match_each_batch
-    from sardonyx.spark.joining import join
+    from sardonyx.spark.column.functions import Matcher, dead_letter_rows, match_counts, matcher, notification_rows
+    from sardonyx.spark.column.population import Population, prepare
+    from sardonyx.spark.inputs.records import record_rows
+    from sardonyx.spark.joins.batch import join
     from sardonyx.spark.kafka import KafkaWriter
-    from sardonyx.spark.pipeline import BatchReport, run_pipeline
-    from sardonyx.spark.population import Population, prepare
-    from sardonyx.spark.records import record_rows
-    from sardonyx.spark.results import read_results
-    from sardonyx.spark.settings import PipelineSettings, SinkSettings, SourceSettings
+    from sardonyx.spark.pipeline.results import read_results
+    from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
+    from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
+    from sardonyx.spark.streams.each_batch import match_each_batch
 
 _PLACES = {
-    "BatchReport": "pipeline",
+    "BatchReport": "pipeline.runner",
     "KafkaWriter": "kafka",
-    "Matcher": "columns",
-    "PipelineSettings": "settings",
-    "Population": "population",
-    "SinkSettings": "settings",
-    "SourceSettings": "settings",
-    "dead_letter_rows": "columns",
-    "join": "joining",
+    "Matcher": "column.functions",
+    "PipelineSettings": "pipeline.settings",
+    "Population": "column.population",
+    "SinkSettings": "pipeline.settings",
+    "SourceSettings": "pipeline.settings",
+    "dead_letter_rows": "column.functions",
+    "join": "joins.batch",
     "local_session": "session",
-    "match_counts": "columns",
-    "match_each_batch": "following",
-    "matcher": "columns",
-    "notification_rows": "columns",
-    "prepare": "population",
-    "read_results": "results",
-    "record_rows": "records",
-    "run_pipeline": "pipeline",
+    "match_counts": "column.functions",
+    "match_each_batch": "streams.each_batch",
+    "matcher": "column.functions",
+    "notification_rows": "column.functions",
+    "prepare": "column.population",
+    "read_results": "pipeline.results",
+    "record_rows": "inputs.records",
+    "run_pipeline": "pipeline.runner",
 }
 
 __all__ = [

@@ -12,8 +12,8 @@ from typing import Any
 
 from pyspark.sql import DataFrame
 
-from sardonyx.durable import read_json, write_json
-from sardonyx.locations import local_path
+from sardonyx.system.durable import read_json, write_json
+from sardonyx.system.locations import local_path
 
 __all__ = ["KafkaWriter", "checkpoint_id"]
 

@@ -10,9 +10,9 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.locations import redacted
 from sardonyx.store.catalog import executor
 from sardonyx.store.namespace import Namespace
+from sardonyx.system.locations import redacted
 
 __all__ = ["confine", "create", "enable_wal", "is_pooled", "private_connection"]
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
-from sardonyx.folders import numbered
-from sardonyx.locations import local_path
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.store import Store
+from sardonyx.system.folders import numbered
+from sardonyx.system.locations import local_path
 
 __all__ = ["SavedIndex"]
 

@@ -15,16 +15,18 @@ from typing import Any, Protocol, Self
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, payloads, tabular
-from sardonyx.batches import batches_of
+from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, MissingExtraError, SettingsError, from_core
+from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.repeats import Registered, replaced
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.store import bulk
 from sardonyx.store.turns import Turns
-from sardonyx.tabular import Defaults, SubscriptionBatch
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.sources import batches_of
+from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch
 
 try:
     import sqlalchemy as sa
@@ -91,7 +93,7 @@ class Changes:
     unregistered: Sequence[tuple[int, str]]
     """Number and id of each subscription that was removed. An id may have been registered again."""
     registered: Iterator[pa.Table]
-    """The subscriptions that are new or replaced: their `number`, and the columns of `sardonyx.tabular.SCHEMA`."""
+    """The subscriptions that are new or replaced: their `number`, and the columns of `tabular.SCHEMA`."""
     delayed: Iterator[pa.Table]
     """The same of those with a delay, to be read after `registered`. What was replaced or removed since, but still
     counts for documents that wait, has its number in `former_subscription`, negative."""

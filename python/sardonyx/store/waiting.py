@@ -17,7 +17,7 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import bulk, tables
 from sardonyx.store.documents import write_news
 from sardonyx.store.store import Store
-from sardonyx.tabular import SCHEMA
+from sardonyx.subscriptions.tabular import SCHEMA
 
 __all__ = ["match_waiting"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from sardonyx.dtd import Attribute, Element, Grammar, Particle
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.dtd import Attribute, Element, Grammar, Particle
 from sardonyx.workloads.draws import Draws
 from sardonyx.workloads.shapes import DocumentShape
 from sardonyx.workloads.values import Values, escaped

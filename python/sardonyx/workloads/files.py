@@ -16,7 +16,7 @@ import pyarrow.csv
 import pyarrow.parquet
 
 from sardonyx.errors import SettingsError
-from sardonyx.locations import local_path
+from sardonyx.system.locations import local_path
 from sardonyx.workloads.sets import Stream, Workload
 
 __all__ = ["DocumentsAs", "SubscriptionsAs", "Written", "write"]
@@ -24,7 +24,7 @@ __all__ = ["DocumentsAs", "SubscriptionsAs", "Written", "write"]
 DocumentsAs = Literal["xml", "jsonl", "parquet"]
 """A folder of files, a JSON object a line, or one Parquet file; the last two with `document_id` and `payload`."""
 SubscriptionsAs = Literal["txt", "csv", "jsonl", "parquet"]
-"""The formats of `sardonyx.batches.read`; `txt` is an XPath a line and cannot hold prefixes."""
+"""The formats of `sardonyx.subscriptions.sources.read`; `txt` is an XPath a line and cannot hold prefixes."""
 Progress = Callable[[int], None]
 T = TypeVar("T")
 

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any
 
-from sardonyx.dtd import load_lxml
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.dtd import load_lxml
 
 __all__ = ["Fact", "Node", "Pool", "Samples"]
 

@@ -18,9 +18,9 @@ from typing import Any, Generic, TypeVar
 import pyarrow as pa
 import yaml
 
-from sardonyx.dtd import Grammar, read
 from sardonyx.errors import SettingsError
-from sardonyx.tabular import Defaults, SubscriptionBatch, from_table
+from sardonyx.inputs.dtd import Grammar, read
+from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, from_table
 from sardonyx.workloads import (
     document_generator,
     join_generator,

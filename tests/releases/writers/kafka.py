@@ -19,8 +19,8 @@ from typing import Any
 from sardonyx import Document, Subscription
 from sardonyx.routing.kafka import SiteSettings, clients, registrations, status
 from sardonyx.routing.kafka.topics import create_topics
-from tests import kafka
 from tests.support.kafka_admin import Administrator, until
+from tests.support.servers import kafka
 
 PREFIX = "fixture-"
 LINKS = [("paris", "london"), ("london", "oslo")]

@@ -18,7 +18,6 @@ from standardwebhooks import Webhook
 from sardonyx import Document
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings, create_app
-from sardonyx.service.backup import backup
 
 SECRET = "whsec_" + "dGVzdCB0ZXN0" * 4
 NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
@@ -111,6 +110,8 @@ def fill(folder):
         await service.close()
 
     asyncio.run(publish_without_delivery())
+    from sardonyx.service.backup import backup  # where the release has it
+
     backup(settings_of(data), folder / "backup.db")
 
 

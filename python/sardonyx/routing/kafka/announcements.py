@@ -16,8 +16,8 @@ from zlib import crc32
 
 import pyarrow as pa
 
-from sardonyx import tabular
 from sardonyx.routing.interests import QUERIES, Change, Interests
+from sardonyx.subscriptions import tabular
 
 __all__ = ["Announcement", "Announcements", "OwnInterests"]
 
@@ -142,7 +142,7 @@ class OwnInterests:
         """The content of each part, as `Announcement.parts` has it."""
 
     def change(self, subscriptions: pa.Table, gone: Iterable[str] = ()) -> None:
-        """Subscriptions that are new or changed (`sardonyx.tabular.SCHEMA`), and the ids of those that are gone."""
+        """Subscriptions that are new or changed (`tabular.SCHEMA`), and the ids of those that are gone."""
         touched = set()
         for name in gone:
             number = crc32(name.encode()) % PARTS

@@ -16,7 +16,6 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import tabular
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.model import Subscription
@@ -29,6 +28,7 @@ from sardonyx.routing.kafka.registrations import Registration, Source
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
+from sardonyx.subscriptions import tabular
 
 __all__ = ["Control"]
 

@@ -11,7 +11,6 @@ from contextlib import contextmanager, suppress
 from heapq import nlargest
 from operator import itemgetter
 
-from sardonyx import tabular
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
 from sardonyx.model import Document, Subscription
@@ -28,6 +27,7 @@ from sardonyx.routing.parts import IN_PARTS
 from sardonyx.routing.records import arrivals
 from sardonyx.routing.router import Router
 from sardonyx.settings import BrokerSettings
+from sardonyx.subscriptions import tabular
 
 __all__ = ["find_hosts", "known_hosts", "subscribe", "unsubscribe"]
 

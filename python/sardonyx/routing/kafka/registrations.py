@@ -10,7 +10,6 @@ from typing import Any, Self
 
 from pydantic import Field
 
-from sardonyx import tabular
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
 from sardonyx.model import Subscription
@@ -19,6 +18,7 @@ from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.subscriptions import tabular
 
 __all__ = [
     "Registration",

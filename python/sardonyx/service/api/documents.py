@@ -14,10 +14,10 @@ from pydantic_core import to_json
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document, is_unicode
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState
-from sardonyx.service.log import as_fields
+from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.problems import Problem, documented, of_letter
-from sardonyx.service.records import Published
 from sardonyx.service.service import Service
+from sardonyx.store.records import Published
 
 __all__ = ["router"]
 

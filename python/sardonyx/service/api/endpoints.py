@@ -8,8 +8,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Response
 from fastapi.concurrency import run_in_threadpool
 
-from sardonyx.service import endpoints
-from sardonyx.service.access import Key
+from sardonyx.service.access.keys import Key
 from sardonyx.service.api.models import (
     AttemptState,
     EndpointFields,
@@ -21,6 +20,7 @@ from sardonyx.service.api.models import (
     Place,
     RemovedState,
 )
+from sardonyx.service.delivery import endpoints
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 

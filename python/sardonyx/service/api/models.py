@@ -10,8 +10,8 @@ from pydantic import BaseModel, ConfigDict, Field, NonNegativeFloat, PositiveFlo
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Subscription
-from sardonyx.service.records import StoredSubscription
 from sardonyx.store import Delivery
+from sardonyx.store.records import StoredSubscription
 
 Number = Annotated[int, Field(ge=0, lt=2**63)]
 """A place in the store."""

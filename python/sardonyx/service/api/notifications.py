@@ -12,9 +12,9 @@ from fastapi.responses import StreamingResponse
 from pydantic_core import to_json
 from starlette.types import Receive, Scope, Send
 
-from sardonyx.service import feed
 from sardonyx.service.api.models import NotificationState, Number
-from sardonyx.service.log import Entry
+from sardonyx.service.delivery import atom as feed
+from sardonyx.service.delivery.log import Entry
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 

@@ -7,7 +7,7 @@ import errno
 from fastapi import APIRouter, Response
 from fastapi.responses import PlainTextResponse, RedirectResponse
 
-from sardonyx.service.gate import COOKIE
+from sardonyx.service.access.gate import COOKIE
 from sardonyx.service.service import Service
 
 __all__ = ["router"]

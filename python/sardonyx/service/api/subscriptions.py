@@ -19,7 +19,7 @@ from sardonyx.service.api.models import ImportState, Number, RegisteredState, Su
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 from sardonyx.store import Delivery
-from sardonyx.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["router"]
 

@@ -11,13 +11,14 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import DeadLetter, Document
-from sardonyx.service import endpoints, upkeep
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
-from sardonyx.service.records import Published
+from sardonyx.service.console.summary import brought, endpoint_names
+from sardonyx.service.delivery import endpoints
+from sardonyx.service.delivery.webhooks import Answer
+from sardonyx.service.operations import upkeep
 from sardonyx.service.service import Service
-from sardonyx.service.summary import brought, endpoint_names
-from sardonyx.service.webhooks import Answer
+from sardonyx.store.records import Published
 
 __all__ = ["router"]
 

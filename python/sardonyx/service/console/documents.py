@@ -14,15 +14,15 @@ from fastapi.responses import RedirectResponse, Response, StreamingResponse
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
-from sardonyx.service import areas
+from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, lines
-from sardonyx.service.counting import NOTICES
-from sardonyx.service.queries import MANY
-from sardonyx.service.records import StoredDocument
+from sardonyx.service.console.summary import activity, profile_of, sources, streams
 from sardonyx.service.service import Service
-from sardonyx.service.summary import activity, profile_of, sources, streams
+from sardonyx.store.counting import NOTICES
+from sardonyx.store.queries import MANY
+from sardonyx.store.records import StoredDocument
 
 __all__ = ["router"]
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sardonyx.model import Subscription
-from sardonyx.service import trying
+from sardonyx.service import backtesting
 from sardonyx.service.console.rendering import counted
-from sardonyx.service.records import Backtest
 from sardonyx.service.service import Service
+from sardonyx.store.records import Backtest
 
 __all__ = ["why_none"]
 
@@ -20,7 +20,7 @@ def why_none(service: Service, draft: Subscription, area: str | None, backtest: 
     """
     if not backtest.tried or draft.language == "xscl":
         return None
-    elsewhere = None if area is None else trying.misplaced(service, draft, area, service.profile)
+    elsewhere = None if area is None else backtesting.misplaced(service, draft, area, service.profile)
     if elsewhere is not None or backtest.matched:
         return elsewhere
     if draft.language == "xpath" and not draft.ignore_namespaces:

@@ -21,10 +21,10 @@ from starlette.types import Scope
 
 from sardonyx import __version__
 from sardonyx.errors import SardonyxError
-from sardonyx.service.queries import MANY
-from sardonyx.service.records import StoredDocument
+from sardonyx.service.console.summary import Titles
 from sardonyx.service.service import Service
-from sardonyx.service.summary import Titles
+from sardonyx.store.queries import MANY
+from sardonyx.store.records import StoredDocument
 
 __all__ = ["HEADERS", "Pages", "ago", "counted", "is_only_here", "not_found", "route_class", "static_files"]
 

@@ -8,12 +8,12 @@ from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
-from sardonyx.service.geometry import read_area
+from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
-from sardonyx.service.summary import streams
 
 __all__ = ["router"]
 

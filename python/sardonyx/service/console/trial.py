@@ -27,18 +27,18 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
-from sardonyx.service import areas
+from sardonyx.service.areas import selection as areas
+from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
-from sardonyx.service.geometry import as_geojson, as_written, read_area
-from sardonyx.service.records import Backtest, StoredSubscription
+from sardonyx.service.console.summary import endpoint_names, streams
 from sardonyx.service.service import Service
-from sardonyx.service.summary import endpoint_names, streams
 from sardonyx.store import Delivery
+from sardonyx.store.records import Backtest, StoredSubscription
 
 __all__ = ["router"]
 

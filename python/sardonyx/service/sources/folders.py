@@ -12,11 +12,11 @@ from datetime import timedelta
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
-from sardonyx.folders import below
 from sardonyx.model import Document
 from sardonyx.service.service import Service
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, fingerprint, last_number, publish
+from sardonyx.system.folders import below
 
 __all__ = ["FolderReader"]
 

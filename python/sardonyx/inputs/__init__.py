@@ -1,0 +1,1 @@
+"""From bytes to documents, for the command line, Spark and the service alike."""

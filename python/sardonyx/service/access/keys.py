@@ -1,0 +1,191 @@
+"""Who may do what: keys with scopes, and the cookie of a browser, which is a key too."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import secrets
+import threading
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from pathlib import Path
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError
+from sardonyx.service.clock import Clock
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import Store, tables
+from sardonyx.system import durable
+
+__all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
+
+SCOPES = {
+    "publish": "publish documents",
+    "subscribe": "change subscriptions and endpoints",
+    "read": "read everything but keys",
+    "admin": "do everything",
+}
+"""What keys may allow."""
+
+_SESSION = timedelta(days=30)
+_known = tables.api_key.c
+
+
+def needed(method: str, path: str) -> str | None:
+    """The scope that a request needs; None if anybody may make it.
+
+    >>> needed("PUT", "/v1/streams/alerts/documents/m1"), needed("DELETE", "/v1/keys/1"), needed("GET", "/healthz")
+    ('publish', 'admin', None)
+    """
+    if path in ("/healthz", "/readyz", "/sign-in") or path.startswith("/static/"):
+        return None
+    if path.startswith("/v1/keys"):
+        return "admin"
+    if method in ("GET", "HEAD", "OPTIONS") or path in ("/v1/explain", "/v1/backtest"):
+        return "read"
+    if path.startswith(("/v1/streams/", "/v1/dead-letters")):
+        return "publish"
+    return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints")) else "admin"
+
+
+@dataclass(frozen=True, slots=True)
+class Key:
+    """A key as it is stored: what it was is not."""
+
+    number: int
+    """Its number."""
+    name: str
+    """What it is for."""
+    scopes: frozenset[str]
+    """What it allows."""
+    made_at: datetime
+    """When it was made."""
+    expires_at: datetime | None
+    """When it ends."""
+    subscription_id: str | None = None
+    """The only subscription whose feed it reads; then it allows nothing else."""
+
+    def allows(self, scope: str) -> bool:
+        """Whether it allows something."""
+        return scope in self.scopes or "admin" in self.scopes
+
+
+def read_key_file(path: Path) -> str:
+    """The API key in the data folder's key file; empty if there is none yet.
+
+    Raises `SettingsError` if the file holds anything else: it is then the user's, and must not be replaced.
+    """
+    if not os.path.lexists(path):
+        return ""
+    if path.is_file():
+        with open(path, encoding="utf-8-sig", errors="replace") as file:
+            secret = file.read(4096).strip()
+        if re.fullmatch(r"(sx_[\w-]+)?", secret):
+            return secret
+    raise SettingsError(
+        f"{path} exists and is not a Sardonyx API key; choose another data folder with --data, or move it away"
+    )
+
+
+class Keys:
+    """The keys of a store."""
+
+    def __init__(self, store: Store, settings: ServiceSettings, clock: Clock) -> None:
+        self._store = store
+        self._clock = clock
+        self._file = settings.data / "key"
+        self._keys: dict[str, Key] = {}
+        self._codes: set[str] = set()
+        self._changing = threading.Lock()
+        # Of two processes that start in a new folder, both must know the key that stays in the file.
+        with durable.file_lock(settings.data / ".key.lock"):
+            self._prepare()
+
+    def _prepare(self) -> None:
+        """Read the keys, and see that the file has one."""
+        self._load()
+        if self.find(read_key_file(self._file)) is None:
+            durable.write_bytes(self._file, b"")
+            self._file.chmod(0o600)
+            self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
+
+    def _load(self) -> None:
+        with self._changing, self._store.reading() as connection:
+            rows = connection.execute(sa.select(tables.api_key)).all()
+            self._keys = {
+                row.hash: Key(
+                    row.number, row.name, frozenset(row.scopes.split()), row.made_at,
+                    row.expires_at, row.subscription_id,
+                )
+                for row in rows
+            }  # fmt: skip
+
+    def all(self) -> list[Key]:
+        """The keys that are valid, the oldest first."""
+        now = self._clock.now()
+        found = [key for key in self._keys.values() if key.expires_at is None or key.expires_at > now]
+        return sorted(found, key=lambda key: key.number)
+
+    def find(self, secret: str) -> Key | None:
+        """The key of this secret, if it is valid."""
+        key = self._keys.get(_hash(secret))
+        is_valid = key is not None and (key.expires_at is None or key.expires_at > self._clock.now())
+        return key if is_valid else None
+
+    def make(
+        self, name: str, scopes: Iterable[str], expires_at: datetime | None = None, subscription_id: str | None = None
+    ) -> str:
+        """Make a key, and return its secret, which nobody can find out later.
+
+        With a `subscription_id` it reads the feed of this subscription alone, and goes with it. Raises `SettingsError`.
+        """
+        wanted = sorted(set(scopes))
+        if not wanted or not set(wanted) <= SCOPES.keys():
+            raise SettingsError(f"scopes are {', '.join(wanted) or 'none'}; they must be some of {', '.join(SCOPES)}")
+        secret = "sx_" + secrets.token_urlsafe(32)
+        row = {
+            "name": name,
+            "hash": _hash(secret),
+            "scopes": " ".join(wanted),
+            "expires_at": expires_at,
+            "subscription_id": subscription_id,
+        }
+        with self._store.writing() as connection:
+            connection.execute(sa.delete(tables.api_key).where(_known.expires_at < self._clock.now()))
+            connection.execute(sa.insert(tables.api_key).values(row))
+        self._load()
+        return secret
+
+    def remove(self, number: int) -> bool:
+        """Make a key invalid; False if there is none of this number."""
+        with self._store.writing() as connection:
+            found = connection.execute(sa.delete(tables.api_key).where(_known.number == number)).rowcount
+        self._load()
+        return bool(found)
+
+    def forget(self, subscription_id: str) -> None:
+        """Make the keys of a subscription's feed invalid."""
+        for key in self.all():
+            if key.subscription_id == subscription_id:
+                self.remove(key.number)
+
+    def sign_in_code(self) -> str:
+        """A code with which a browser can sign in once."""
+        code = secrets.token_urlsafe(24)
+        self._codes.add(code)
+        return code
+
+    def sign_in(self, code: str) -> tuple[str, timedelta] | None:
+        """The secret of a new key for a browser, and how long it is valid; None for a code that is used or wrong."""
+        with self._changing:
+            if code not in self._codes:
+                return None
+            self._codes.remove(code)
+        return self.make("a browser", ["admin"], self._clock.now() + _SESSION), _SESSION
+
+
+def _hash(secret: str) -> str:
+    return hashlib.sha256(secret.encode("utf-8", "surrogatepass")).hexdigest()

@@ -1,0 +1,292 @@
+"""The log of notifications: read once for everybody who follows it, and from any place for those who come later."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections import deque
+from collections.abc import Iterable
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+import sqlalchemy as sa
+from pydantic_core import to_json
+
+from sardonyx.store import Store, tables
+from sardonyx.store.catalog import executor
+from sardonyx.store.horizon import Horizon
+from sardonyx.store.queries import as_notification
+from sardonyx.store.records import StoredNotification
+
+__all__ = ["Entry", "Follower", "Log", "as_fields"]
+
+_AT_A_TIME = 1000
+_INBOX = 1000
+"""A follower that is further behind reads the store instead."""
+_LOOK_SECONDS = 1.0
+"""Other processes write too, and nobody says when."""
+_LOOKS = 25
+_MANY_FOLLOWED = 300
+LONGEST_PAYLOAD = 20_000
+"""Bytes of a document that comes with its notification; longer ones are to be fetched."""
+_FOREIGN = re.compile(rb"""\A<\?xml[^>]*?encoding\s*=\s*["'](?!utf-?8["']|us-ascii["'])""", re.IGNORECASE)
+
+_log = logging.getLogger("sardonyx")
+_told, _document = tables.notification.c, tables.document.c
+
+
+class Entry:
+    """A notification with its place in the log, and as JSON, which all who are told share."""
+
+    def __init__(self, notification: StoredNotification) -> None:
+        self.notification = notification
+        self.number = notification.number
+
+    @cached_property
+    def json(self) -> bytes:
+        """What endpoints and event streams receive."""
+        return to_json(as_fields(self.notification))
+
+
+def as_fields(notification: StoredNotification) -> dict[str, Any]:
+    """A notification as people receive it; `payload` only if it is short and can stand in JSON."""
+    fields = {
+        "number": notification.number,
+        "notification_id": notification.notification_id,
+        "subscription_id": notification.subscription_id,
+        "document_id": notification.document_id,
+        "stream": notification.stream,
+        "document": notification.document,
+        "notified_at": notification.notified_at,
+    }
+    if notification.result is not None:
+        fields["result"] = notification.result
+    payload = notification.payload
+    # Without a declaration, what has a NUL is UTF-16 or UTF-32.
+    if payload is not None and b"\0" not in payload and not _FOREIGN.match(payload):
+        with suppress(UnicodeDecodeError):
+            fields["payload"] = payload.decode("utf-8-sig")
+    return fields
+
+
+class Follower:
+    """Reads the log from some place on, and waits at its end."""
+
+    def __init__(self, log: Log, key: tuple[str, str] | None, after: int, deleted: int) -> None:
+        self.position = after
+        """The number of the last notification that was taken."""
+        self.gap: int | None = None
+        """Old notifications up to this number were deleted before they were taken; whoever tells that sets it back."""
+        self._deleted = deleted
+        self._log = log
+        self._key = key
+        self._inbox: deque[Entry] = deque()
+        self._is_behind = True
+        self._news = asyncio.Event()
+
+    def offer(self, entries: Iterable[Entry]) -> None:
+        """Take what is new in the log."""
+        if not self._is_behind:
+            self._inbox.extend(entry for entry in entries if entry.number > self.position)
+            if len(self._inbox) > _INBOX:
+                self.fall_behind()
+        self._news.set()
+
+    def wake(self) -> None:
+        """Look whether the log was closed."""
+        self._news.set()
+
+    def fall_behind(self) -> None:
+        """Read the store next."""
+        self._is_behind = True
+        self._inbox.clear()
+        self._news.set()
+
+    async def take(self, limit: int = 100, *, waits: bool = True) -> list[Entry]:
+        """The next notifications; waits for one if there is none. Empty at the end of the service."""
+        while not self._log.is_closed:
+            if self._is_behind:
+                found = await self._read(limit)
+            else:
+                found = [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
+            if found:
+                self.position = found[-1].number
+                return found
+            if self._is_behind or self._inbox:
+                # That came while the store was read.
+                continue
+            if not waits:
+                return []
+            if not self._log.is_closed:
+                self._news.clear()
+                await self._news.wait()
+        return []
+
+    async def _read(self, limit: int) -> list[Entry]:
+        # What comes from now on is offered, and goes on where this ends.
+        self._is_behind = False
+        try:
+            found, deleted = await asyncio.to_thread(
+                self._log.read_and_compare, self.position, self._log.end, limit, self._key
+            )
+        except BaseException:
+            self.fall_behind()
+            raise
+        if deleted > max(self._deleted, self.position):
+            self._deleted = self.gap = deleted
+        if len(found) == limit:
+            self.fall_behind()
+        return found
+
+    def close(self) -> None:
+        """Stop following."""
+        self._log.forget(self, self._key)
+
+
+class Log:
+    """The log of one store."""
+
+    def __init__(self, store: Store) -> None:
+        self.end = 0
+        """Up to this number all notifications are there for good, and were offered to all followers."""
+        self.is_closed = False
+        self._store = store
+        self._followers: dict[tuple[str, str] | None, set[Follower]] = {}
+        self._written = asyncio.Event()
+        self._horizon = Horizon(store.namespace)
+        self._reading = asyncio.Lock()
+
+    def follow(
+        self, *, endpoint: str | None = None, subscription_id: str | None = None, after: int = 0, deleted: int = 0
+    ) -> Follower:
+        """Follow the notifications of an endpoint, of a subscription, or all, behind a number.
+
+        The follower knows that old ones were `deleted` up to a number; of later ones it tells.
+        """
+        key = None
+        if endpoint is not None:
+            key = ("endpoint", endpoint)
+        elif subscription_id is not None:
+            key = ("subscription_id", subscription_id)
+        follower = Follower(self, key, after, deleted)
+        self._followers.setdefault(key, set()).add(follower)
+        self._written.set()
+        return follower
+
+    def forget(self, follower: Follower, key: tuple[str, str] | None) -> None:
+        """Offer nothing more to a follower."""
+        others = self._followers.get(key, set())
+        others.discard(follower)
+        if not others:
+            self._followers.pop(key, None)
+
+    def look(self) -> None:
+        """Something was written."""
+        if self._followers:
+            self._written.set()
+
+    def close(self) -> None:
+        """Let all followers end."""
+        self.is_closed = True
+        for followers in self._followers.values():
+            for follower in followers:
+                follower.wake()
+
+    async def start(self) -> None:
+        """Find the end of the log as it is."""
+        for _ in range(_LOOKS):
+            self.end = await asyncio.to_thread(self._safe_end)
+            if not self._horizon.is_waiting:
+                return
+            # Others are writing. If that takes long, the log is read from its start.
+            await asyncio.sleep(0.02)
+
+    async def run(self) -> None:
+        """Offer what is new to those who follow, until it is cancelled."""
+        while True:
+            try:
+                async with asyncio.timeout(_LOOK_SECONDS):
+                    await self._written.wait()
+            except TimeoutError:
+                pass
+            self._written.clear()
+            try:
+                await self.catch_up()
+            except Exception:  # noqa: BLE001  the database may be restarted
+                _log.exception("the log of notifications cannot be read, and is tried again")
+                await asyncio.sleep(_LOOK_SECONDS)
+                self._written.set()
+
+    async def catch_up(self) -> None:
+        """Offer what is new now."""
+        async with self._reading:
+            await self._catch_up()
+
+    async def _catch_up(self) -> None:
+        up_to = await asyncio.to_thread(self._safe_end)
+        while self.end < up_to:
+            followed = set(self._followers)
+            found = await asyncio.to_thread(self._read_followed, self.end, up_to, followed) if followed else []
+            by_key: dict[tuple[str, str] | None, list[Entry]] = {}
+            for entry in found:
+                told = entry.notification
+                for key in (("endpoint", told.endpoint or ""), ("subscription_id", told.subscription_id), None):
+                    if key in self._followers:
+                        by_key.setdefault(key, []).append(entry)
+            # Nothing may come between these: a follower that reads the store reads up to the end.
+            for key, entries in by_key.items():
+                for follower in self._followers.get(key, ()):
+                    follower.offer(entries)
+            # Those who came during the read, and whose notifications are perhaps not among these.
+            for key in self._followers.keys() - followed:
+                for follower in self._followers[key]:
+                    follower.fall_behind()
+            self.end = found[-1].number if len(found) == _AT_A_TIME else up_to
+
+    def _read_followed(self, after: int, up_to: int, followed: AbstractSet[tuple[str, str] | None]) -> list[Entry]:
+        """The next notifications that somebody follows, and perhaps others."""
+        names = [key[1] for key in followed if key is not None and key[0] == "subscription_id"]
+        if None in followed or len(names) > _MANY_FOLLOWED:
+            return self._select(after, up_to, _AT_A_TIME, sa.true())
+        wanted = sa.or_(_told.endpoint.is_not(None), _told.subscription_id.in_(names))
+        return self._select(after, up_to, _AT_A_TIME, wanted)
+
+    def read(self, after: int, up_to: int | None, limit: int, key: tuple[str, str] | None) -> list[Entry]:
+        """Notifications from the store, in their order."""
+        return self._select(after, up_to, limit, sa.true() if key is None else _told[key[0]] == key[1])
+
+    def read_and_compare(
+        self, after: int, up_to: int | None, limit: int, key: tuple[str, str] | None
+    ) -> tuple[list[Entry], int]:
+        """As `read`, with the greatest number of an old notification that was deleted until then."""
+        found = self.read(after, up_to, limit, key)
+        with self._store.reading() as connection:
+            return found, int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+
+    def _select(self, after: int, up_to: int | None, limit: int, wanted: sa.ColumnElement[bool]) -> list[Entry]:
+        asked = sa.select(tables.notification).where(wanted, _told.number > after).order_by(_told.number).limit(limit)
+        if up_to is not None:
+            asked = asked.where(_told.number <= up_to)
+        with self._store.reading() as connection:
+            rows = connection.execute(asked).all()
+            # Once each, however many subscriptions a document matched.
+            short = sa.case((sa.func.length(_document.payload) <= LONGEST_PAYLOAD, _document.payload))
+            texts = sa.select(_document.number, _document.stream, short)
+            numbers = sorted({row.document for row in rows if row.document is not None})
+            found = connection.execute(texts.where(_document.number.in_(numbers))).all() if numbers else []
+        documents = {number: (stream or None, payload) for number, stream, payload in found}
+        return [Entry(as_notification(row, *documents.get(row.document, (None, None)))) for row in rows]
+
+    def _safe_end(self) -> int:
+        """The greatest number behind which no smaller one can appear any more.
+
+        SQLite has one writer at a time. In PostgreSQL a transaction may commit after others that took greater numbers.
+        """
+        if self._store.engine.dialect.name == "sqlite":
+            with self._store.reading() as connection:
+                return int(connection.scalar(sa.select(sa.func.max(_told.number))) or 0)
+        with self._store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+            return self._horizon.advance(executor(connection))

@@ -1,0 +1,167 @@
+"""Webhooks: signed requests to the endpoints of subscribers, as https://www.standardwebhooks.com describes."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import hashlib
+import secrets
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from email.utils import parsedate_to_datetime
+
+import aiohttp
+from pydantic_core import to_json
+from standardwebhooks import Webhook
+
+from sardonyx.service import outgoing
+from sardonyx.service.clock import Clock
+from sardonyx.service.delivery.log import Entry
+
+__all__ = ["Answer", "Message", "Sender", "new_secret"]
+
+_ANSWER_BYTES = 2048
+_ANSWER_SECONDS = 15.0
+_TEXT_SECONDS = 1.0
+"""The status says all; what follows is only shown to people."""
+_REFUSES_CONTENT = {400, 413, 415, 422}
+"""What says that something is wrong with this message, and not with the endpoint."""
+
+
+def new_secret() -> str:
+    """A secret to sign with.
+
+    >>> new_secret().startswith("whsec_")
+    True
+    """
+    return "whsec_" + base64.b64encode(secrets.token_bytes(24)).decode()
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """The body of a request, with the name that it keeps when it is sent again."""
+
+    message_id: str
+    """The same for the same content."""
+    body: bytes
+    """JSON."""
+    first: int
+    """The number of the first notification in it."""
+    last: int
+    """The number of the last one."""
+
+    @classmethod
+    def of(cls, entries: Sequence[Entry]) -> Message:
+        """The message with some notifications."""
+        names = [entry.notification.notification_id for entry in entries]
+        name = names[0] if len(names) == 1 else hashlib.blake2b("".join(names).encode(), digest_size=16).hexdigest()
+        moment = to_json(entries[-1].notification.notified_at)
+        data = b",".join(entry.json for entry in entries)
+        body = b'{"type":"notifications","timestamp":' + moment + b',"data":[' + data + b"]}"
+        return cls(name, body, entries[0].number, entries[-1].number)
+
+    @classmethod
+    def saying(cls, kind: str, name: str, moment: datetime, place: int = 0) -> Message:
+        """A message without notifications: a `test`, or a `gap` up to some place in the log."""
+        fields = {"type": kind, "timestamp": moment, "data": [], **({"up_to": place} if kind == "gap" else {})}
+        return cls(name, to_json(fields), place, place)
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """What came of a request."""
+
+    status: int | None
+    """The HTTP status; None if there was no answer."""
+    text: str
+    """The start of the answer, or why there was none."""
+    started: datetime
+    """When the request was made."""
+    duration: timedelta
+    """How long it took."""
+    wait: timedelta | None = None
+    """How long the endpoint wants to be left alone."""
+
+    @property
+    def is_taken(self) -> bool:
+        """Whether the endpoint has the message now."""
+        return self.status is not None and 200 <= self.status < 300
+
+    @property
+    def refuses_content(self) -> bool:
+        """Whether the endpoint works, but not with this message."""
+        return self.status in _REFUSES_CONTENT
+
+    def __str__(self) -> str:
+        """Status and text in one line."""
+        return self.text if self.status is None else f"HTTP {self.status} {self.text[:200]}".rstrip()
+
+
+class Sender:
+    """Posts messages."""
+
+    def __init__(self, client: aiohttp.ClientSession, clock: Clock) -> None:
+        self._client = client
+        self._clock = clock
+        self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
+
+    async def post(self, url: str, keys: Sequence[str], message: Message) -> Answer:
+        """Send a message, signed with each of the keys; whatever goes wrong is in the answer."""
+        moment = self._clock.now()
+        headers = {
+            "Content-Type": "application/json",
+            "webhook-id": message.message_id,
+            "webhook-timestamp": str(int(moment.timestamp())),
+            "webhook-signature": " ".join(Webhook(key).sign(message.message_id, moment, message.body) for key in keys),
+        }
+        began = time.monotonic()
+
+        def answer(status: int | None, text: str, wait: timedelta | None = None) -> Answer:
+            # A header may have bytes that are no UTF-8; no database would take the text.
+            said = text.encode("utf-8", "replace").decode().replace("\0", "\ufffd")
+            return Answer(status, said, moment, timedelta(seconds=time.monotonic() - began), wait)
+
+        try:
+            # A redirect could lead anywhere, and change what is sent.
+            async with self._client.post(
+                url, data=message.body, headers=headers, allow_redirects=False, timeout=self._timeout
+            ) as response:
+                start = await _start(response)
+                if 300 <= response.status < 400:
+                    start = f"redirects are not followed; it leads to {response.headers.get('Location', 'nowhere')}"
+                return answer(response.status, start, _wait(response.headers.get("Retry-After"), moment))
+        except TimeoutError:
+            return answer(None, f"no answer within {self._timeout.total:g} s")
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            return answer(None, outgoing.reason(error))
+
+
+async def _start(response: aiohttp.ClientResponse) -> str:
+    """The first bytes of an answer; the rest is not waited for."""
+    data = b""
+    try:
+        async with asyncio.timeout(_TEXT_SECONDS):
+            while len(data) < _ANSWER_BYTES and (more := await response.content.read(_ANSWER_BYTES - len(data))):
+                data += more
+    except (aiohttp.ClientError, OSError):
+        response.close()
+    if len(data) == _ANSWER_BYTES:
+        response.close()
+    return data.decode("utf-8", "replace").replace("\0", "\ufffd")
+
+
+def _wait(value: str | None, now: datetime) -> timedelta | None:
+    """What `Retry-After` asks for: seconds or a date, at most a day.
+
+    >>> _wait("120", datetime(2026, 5, 1))
+    datetime.timedelta(seconds=120)
+    """
+    if value is None:
+        return None
+    try:
+        wait = timedelta(seconds=int(value)) if value.strip().isdecimal() else parsedate_to_datetime(value) - now
+    except (ValueError, OverflowError, TypeError):
+        return None
+    return min(max(wait, timedelta()), timedelta(days=1))

@@ -1,0 +1,227 @@
+"""`Worker`: delivers the log to one endpoint, in its order, however long that takes."""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections import deque
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Protocol
+
+from sardonyx.service.clock import Clock
+from sardonyx.service.delivery.log import Entry, Follower, Log
+from sardonyx.service.delivery.webhooks import Answer, Message, Sender
+
+__all__ = ["Book", "Progress", "Tell", "Worker"]
+
+_MOST = 100
+_MOST_BYTES = 256 * 1024
+_REFUSALS = 5
+"""So often an endpoint may refuse a notification before others are tried without it."""
+_LONGEST_WAIT = timedelta(minutes=10)
+_TOLD_AFTER = timedelta(hours=1)
+_PAUSED_AFTER = timedelta(days=3)
+_IMPLAUSIBLE = timedelta(days=2)
+"""An endpoint may ask for a day; where more seems to pass between two tries, the clock was set, or nothing ran."""
+
+_log = logging.getLogger("sardonyx")
+
+Tell = Callable[[str, str, datetime, str], Awaitable[None]]
+"""Tells the owner of an endpoint: what happened, to which, since when, and the answer. Saying it again does nothing."""
+
+
+@dataclass(slots=True)
+class Progress:
+    """How far delivery to an endpoint is. The names are those of the columns of `endpoint`."""
+
+    endpoint_id: str
+    cursor: int
+    tried_up_to: int | None = None
+    attempts: int = 0
+    failing_since: datetime | None = None
+    due_at: datetime | None = None
+    paused_at: datetime | None = None
+    paused_reason: str | None = None
+    gap_up_to: int | None = None
+
+
+class Book(Protocol):
+    """Keeps what workers did."""
+
+    def note(self, progress: Progress) -> None:
+        """Keep how far delivery is."""
+
+    def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
+        """Keep a request and its answer."""
+
+    def told_gap(self, endpoint_id: str, up_to: int) -> None:
+        """Keep that the endpoint knows of a gap."""
+
+    def give_up(self, endpoint_id: str, entry: Entry, answer: Answer) -> None:
+        """Keep a notification that the endpoint refuses as a dead letter."""
+
+
+class Worker:
+    """Delivers to one endpoint until it is paused or cancelled."""
+
+    def __init__(
+        self, progress: Progress, url: str, keys: tuple[str, ...], log: Log, sender: Sender, clock: Clock, book: Book,
+        tell: Tell,
+    ) -> None:  # fmt: skip
+        self._progress = progress
+        self._url = url
+        self._keys = keys
+        self._log = log
+        self._sender = sender
+        self._clock = clock
+        self._book = book
+        self._tell = tell
+        self._waiting: deque[Entry] = deque()
+        self._ahead: set[int] = set()
+        """Numbers among these that the endpoint has already."""
+        self._given_up: tuple[int | None, str] | None = None
+        """The document of the notification that was just given up: its others are refused for the same reason."""
+        self._size = _MOST
+
+    async def run(self) -> None:
+        """Deliver; ends when the endpoint is paused, or the service ends."""
+        follower = self._log.follow(endpoint=self._progress.endpoint_id, after=self._progress.cursor)
+        try:
+            while self._progress.paused_at is None:
+                if self._progress.gap_up_to is not None:
+                    await self._deliver_gap(follower, self._progress.gap_up_to)
+                elif not await self._deliver(follower):
+                    return
+        finally:
+            follower.close()
+
+    async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
+        """Say that older notifications were deleted before they could be delivered."""
+        name = f"gap-{self._progress.endpoint_id}-{up_to}"
+        message = Message.saying("gap", name, self._clock.now(), up_to)
+        answer = await self._send(message)
+        if not answer.is_taken:
+            if answer.status is None or not await self._takes_another(follower):
+                await self._failed(message, answer)
+                return
+            refused = (
+                "the endpoint %s refuses the message that notifications up to %d were deleted, and takes others: %s"
+            )
+            _log.warning(refused, self._progress.endpoint_id, up_to, answer)
+        self._progress.gap_up_to = None
+        self._book.told_gap(self._progress.endpoint_id, up_to)
+        self._arrived(0)
+
+    async def _deliver(self, follower: Follower) -> bool:
+        """Send what is next; False at the end of the service."""
+        if not self._waiting:
+            self._waiting.extend(await follower.take(_MOST))
+            if not self._waiting:
+                return False
+        batch = self._batch()
+        message = Message.of(batch)
+        answer = await self._send(message)
+        if answer.is_taken:
+            self._given_up = None
+            self._arrived(len(batch))
+        elif answer.refuses_content and len(batch) > 1:
+            # Perhaps because of one of them.
+            self._size = len(batch) // 2
+        elif not (answer.refuses_content and await self._goes_on_without(follower, answer)):
+            await self._failed(message, answer)
+        return True
+
+    def _batch(self) -> list[Entry]:
+        """What is sent together. What failed is sent again as it was, so that the endpoint knows it again."""
+        tried = self._progress.tried_up_to
+        batch: list[Entry] = []
+        size = 0
+        for entry in self._waiting:
+            size += len(entry.json)
+            is_full = len(batch) == self._size or size > _MOST_BYTES
+            if batch and (entry.number in self._ahead or (is_full if tried is None else entry.number > tried)):
+                break
+            batch.append(entry)
+        return batch
+
+    async def _send(self, message: Message) -> Answer:
+        due_at = self._progress.due_at
+        if due_at is not None and due_at - self._clock.now() < _IMPLAUSIBLE:
+            await self._clock.sleep_until(due_at)
+        answer = await self._sender.post(self._url, self._keys, message)
+        self._book.record(self._progress.endpoint_id, message, answer)
+        self._progress.tried_up_to = None
+        return answer
+
+    def _arrived(self, count: int) -> None:
+        progress = self._progress
+        while self._waiting and (count > 0 or self._waiting[0].number in self._ahead):
+            progress.cursor = self._waiting.popleft().number
+            self._ahead.discard(progress.cursor)
+            count -= 1
+        self._size = min(2 * self._size, _MOST)
+        progress.attempts, progress.failing_since, progress.due_at = 0, None, None
+        self._book.note(progress)
+
+    async def _goes_on_without(self, follower: Follower, answer: Answer) -> bool:
+        """Give up a notification that was refused often, if the endpoint takes one of another document."""
+        refused = self._waiting[0]
+        if _document(refused) != self._given_up and not await self._takes_another(follower, refused):
+            return False
+        self._book.give_up(self._progress.endpoint_id, refused, answer)
+        self._given_up = _document(refused)
+        self._arrived(1)
+        return True
+
+    async def _takes_another(self, follower: Follower, refused: Entry | None = None) -> bool:
+        """After many refusals: whether the endpoint takes a later notification, of another document."""
+        further = self._progress.attempts - _REFUSALS + 1
+        if further < 0:
+            return False
+        if not self._others(refused):
+            self._waiting.extend(await follower.take(_MOST, waits=False))
+        others = self._others(refused)
+        if not others:
+            return False
+        # It may refuse the next ones too: each time a further one is tried.
+        entry = others[further % len(others)]
+        message = Message.of([entry])
+        answer = await self._sender.post(self._url, self._keys, message)
+        self._book.record(self._progress.endpoint_id, message, answer)
+        if answer.is_taken:
+            self._ahead.add(entry.number)
+        return answer.is_taken
+
+    def _others(self, refused: Entry | None) -> list[Entry]:
+        """The first waiting notification of each other document."""
+        found: dict[tuple[int | None, str], Entry] = {}
+        for entry in self._waiting:
+            if entry.number not in self._ahead and (refused is None or _document(entry) != _document(refused)):
+                found.setdefault(_document(entry), entry)
+        return list(found.values())
+
+    async def _failed(self, message: Message, answer: Answer) -> None:
+        """Try again later; tell the owner after an hour, and pause after days."""
+        progress, now = self._progress, self._clock.now()
+        progress.tried_up_to = message.last
+        progress.attempts += 1
+        begins = progress.failing_since is None or progress.failing_since > now
+        if begins or now - (progress.due_at or now) > _IMPLAUSIBLE:
+            progress.failing_since = now
+        wait = answer.wait or min(timedelta(seconds=2 ** min(progress.attempts - 1, 20)), _LONGEST_WAIT)
+        progress.due_at = now + wait * random.uniform(1, 1.2)  # noqa: S311  so that not all come back at once
+        since = progress.failing_since or now
+        lasted = now - since
+        if lasted >= _PAUSED_AFTER or answer.status == 410:
+            await self._tell("endpoint-paused", progress.endpoint_id, since, str(answer))
+            progress.paused_at, progress.paused_reason, progress.due_at = now, str(answer), None
+        elif lasted >= _TOLD_AFTER:
+            await self._tell("endpoint-failing", progress.endpoint_id, since, str(answer))
+        self._book.note(progress)
+
+
+def _document(entry: Entry) -> tuple[int | None, str]:
+    """What a notification is about."""
+    return entry.notification.document, entry.notification.document_id

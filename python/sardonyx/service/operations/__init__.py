@@ -1,0 +1,1 @@
+"""Start-up, the server process, metrics, retention and backups."""

@@ -1,0 +1,48 @@
+"""Opens the store of a service, after checking what the service assumes of the database."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+from sardonyx.errors import SettingsError
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import Store, engines, search
+from sardonyx.store.catalog import Catalog
+from sardonyx.store.horizon import check_sequence
+from sardonyx.store.schema import has_store, is_own_file, schemas_with_stores
+
+__all__ = ["open_store"]
+
+_log = logging.getLogger("sardonyx")
+
+
+def open_store(settings: ServiceSettings) -> Store:
+    """Open the store, or create it. Raises `SettingsError`, before writing, if the service cannot work there."""
+    if settings.is_postgresql:
+        return Store(settings.store_url, schema=settings.schema_name, precheck=_check_postgresql)
+    if settings.store is not None:
+        return Store(settings.store_url, precheck=lambda catalog: _check_sqlite(catalog, settings.store_url))
+    # It holds the secrets of endpoints.
+    Path(settings.store_url).touch(mode=0o600)
+    store = Store(settings.store_url, precheck=search.has_index)
+    engines.enable_wal(store.engine)
+    return store
+
+
+def _check_postgresql(catalog: Catalog) -> None:
+    if has_store(catalog):
+        check_sequence(catalog.namespace, catalog.execute)
+        return
+    search.has_index(catalog)
+    if others := schemas_with_stores(catalog):
+        _log.warning("the schema %s gets a new store, beside: %s", catalog.namespace.schema, ", ".join(others))
+
+
+def _check_sqlite(catalog: Catalog, name: str) -> None:
+    search.has_index(catalog)
+    if catalog.execute("PRAGMA journal_mode")[0][0] != "wal" and not is_own_file(catalog):
+        raise SettingsError(
+            f"{name} is not in WAL mode, which the service needs to read while it writes; "
+            "run PRAGMA journal_mode = WAL on it, or leave out the setting `store`"
+        )

@@ -1,0 +1,191 @@
+"""What has to be done from time to time: finding silence, and deleting what is old."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import Store, tables
+from sardonyx.store.counting import NOTICES, is_uncounted
+from sardonyx.store.queries import next_stream
+
+__all__ = ["Silence", "delete_old", "forget", "silent", "told"]
+
+_AT_A_TIME = 20_000
+_DELETED_AT_A_TIME = 500
+_MOST_DELETED_AT_A_TIME = 100_000
+_FEW_MATCHES = 5
+"""After fewer matches nobody knows how often a subscription matches."""
+_UNUSUAL = 10
+"""A silence that is so many times as long as usual is told."""
+_SHORT = timedelta(days=1)
+_KEPT_DAYS = {NOTICES: 30.0}
+_UNFINISHED = (tables.waiting_document, tables.notification_batch)
+
+_subscription, _document, _told = tables.subscription.c, tables.document.c, tables.notification.c
+_endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """A subscription that no document matches any more."""
+
+    subscription_id: str
+    """The subscription."""
+    since: datetime
+    """When the last document matched, or when it was registered."""
+
+
+def silent(store: Store, now: datetime, *, learnt: bool) -> list[Silence]:
+    """Subscriptions whose owners have to be told: those that nothing matched for as long as they said.
+
+    With `learnt` also those that used to match, and have not for ten times as long as usual, but at least a day.
+    """
+    last = sa.func.coalesce(_subscription.last_matched_at, _subscription.changed_at)
+    moment = sa.literal(now, sa.DateTime(timezone=True))
+    with store.reading() as connection:
+
+        def seconds(later: sa.ColumnElement[datetime], earlier: sa.ColumnElement[datetime]) -> sa.ColumnElement[Any]:
+            if connection.dialect.name == "sqlite":
+                return (sa.func.julianday(later) - sa.func.julianday(earlier)) * 86_400
+            return sa.extract("epoch", later - earlier)
+
+        silence = seconds(moment, last)
+        expected = _subscription.expect_every_seconds
+        found = sa.and_(expected.is_not(None), silence > expected)
+        if learnt:
+            usual = seconds(_subscription.last_matched_at, _subscription.first_matched_at) / _subscription.match_count
+            is_unusual = sa.and_(silence > _UNUSUAL * usual, silence > _SHORT.total_seconds())
+            found = found | sa.and_(expected.is_(None), _subscription.match_count >= _FEW_MATCHES, is_unusual)
+        asked = sa.select(_subscription.subscription_id, last.label("since")).where(
+            found, _subscription.silence_told_at.is_(None), ~is_uncounted()
+        )
+        return [Silence(name, since) for name, since in connection.execute(asked.limit(1000))]
+
+
+def told(store: Store, silence: Silence, now: datetime) -> None:
+    """Remember that the owner was told."""
+    known = _subscription.subscription_id == silence.subscription_id
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.subscription).where(known).values(silence_told_at=now))
+
+
+def forget(store: Store, dead_letter: int) -> None:
+    """Remove a dead letter."""
+    with store.writing() as connection:
+        connection.execute(sa.delete(tables.dead_letter).where(_letter.number == dead_letter))
+
+
+def delete_old(store: Store, settings: ServiceSettings, now: datetime, gaps: dict[str, int]) -> None:
+    """Delete documents that are older than their stream keeps them, with their notifications.
+
+    Streams that the settings do not name keep everything: the store may have been there before the service.
+    Adds to `gaps` the endpoints that had not received some of these, each with the number of the last one; those are
+    there also after an error.
+    """
+    stream: str | None = _next_stream(store, None)
+    last, size = _last_document(store), _DELETED_AT_A_TIME
+    while stream is not None:
+        days = settings.streams[stream].keep_days if stream in settings.streams else _KEPT_DAYS.get(stream)
+        while days is not None and (numbers := _old_documents(store, stream, now, days, size)):
+            gaps.update(_delete_documents(store, numbers))
+            if store.engine.dialect.name != "sqlite":
+                # Nobody takes turns.
+                continue
+            # Publishers take turns with this. It deletes more than they write, or the store would grow for ever.
+            before, last = last, _last_document(store)
+            size = min(max(_DELETED_AT_A_TIME, 2 * (last - before)), _MOST_DELETED_AT_A_TIME)
+        stream = _next_stream(store, stream)
+    for table, moment, days in (
+        (tables.attempt, _attempt.attempted_at, 3),
+        (tables.dead_letter, _letter.refused_at, 30),
+    ):
+        while _delete_first(store, table, moment, now, days):
+            pass
+    gaps.update(_delete_of_joins(store, now - timedelta(days=30)))
+
+
+def _last_document(store: Store) -> int:
+    with store.reading() as connection:
+        return int(connection.scalar(sa.select(sa.func.max(_document.number))) or 0)
+
+
+def _next_stream(store: Store, after: str | None) -> str | None:
+    with store.reading() as connection:
+        return next_stream(connection, after)
+
+
+def _old_documents(store: Store, stream: str, now: datetime, days: float, limit: int) -> list[int]:
+    """The first documents of a stream that are too old, without those whose notifications are not made yet."""
+    asked = sa.select(_document.number, _document.received_at).where(
+        _document.stream == stream,
+        # What came while the clock was ahead must not hold up what came later.
+        _document.received_at <= now,
+        *(~sa.exists().where(table.c.document == _document.number) for table in _UNFINISHED),
+    )
+    before = now - timedelta(days=days)
+    with store.reading() as connection:
+        rows = connection.execute(asked.order_by(_document.number).limit(limit)).all()
+    return [number for number, received in rows if received < before]
+
+
+def _delete_documents(store: Store, numbers: list[int]) -> Mapping[str, int]:
+    """Delete documents in one transaction, with few in each statement."""
+    gaps: dict[str, int] = {}
+    with store.writing() as connection:
+        for start in range(0, len(numbers), _DELETED_AT_A_TIME):
+            some = numbers[start : start + _DELETED_AT_A_TIME]
+            gaps.update(_note_deleted(connection, _told.document.in_(some)))
+            connection.execute(sa.delete(tables.document).where(_document.number.in_(some)))
+    return gaps
+
+
+def _note_deleted(connection: sa.Connection, *chosen: sa.ColumnElement[bool]) -> dict[str, int]:
+    """Remember the greatest number among notifications that are about to be deleted, and which endpoints lack some."""
+    # First this row, then endpoints, as whoever removes an endpoint does: otherwise each could wait for the other.
+    connection.execute(sa.select(tables.store.c.version).with_for_update())
+    undelivered = (
+        sa.select(_told.endpoint, sa.func.max(_told.number))
+        .join(tables.endpoint, _endpoint.endpoint_id == _told.endpoint)
+        .where(*chosen, _told.number > _endpoint.cursor)
+        .group_by(_told.endpoint)
+    )
+    gaps = {str(name): int(last) for name, last in connection.execute(undelivered)}
+    for name, last in gaps.items():
+        # Another stream may have made a gap that reaches further.
+        is_further = sa.func.coalesce(_endpoint.gap_up_to, 0) < last
+        gap = sa.update(tables.endpoint).where(_endpoint.endpoint_id == name, is_further)
+        connection.execute(gap.values(gap_up_to=last))
+    last = connection.scalar(sa.select(sa.func.max(_told.number)).where(*chosen))
+    kept = tables.store.c.deleted_up_to
+    if last is not None:
+        connection.execute(sa.update(tables.store).where(kept < last).values(deleted_up_to=last))
+    return gaps
+
+
+def _delete_first(store: Store, table: sa.Table, moment: sa.Column[datetime], now: datetime, days: float) -> bool:
+    """Delete the oldest rows of a table if they are older than a time; False when none is left."""
+    before = now - timedelta(days=days)
+    asked = sa.select(table.c.number, moment).where(moment <= now).order_by(table.c.number).limit(_AT_A_TIME)
+    with store.reading() as connection:
+        rows = connection.execute(asked).all()
+    old = [number for number, made in rows if made < before]
+    if old:
+        with store.writing() as connection:
+            connection.execute(sa.delete(table).where(table.c.number <= old[-1]))
+    return len(old) == _AT_A_TIME
+
+
+def _delete_of_joins(store: Store, before: datetime) -> Mapping[str, int]:
+    """Delete old notifications of joins, which belong to no document."""
+    first = sa.select(_told.number).where(_told.document.is_not(None)).order_by(_told.number).limit(1)
+    own = (_told.document.is_(None), _told.number < first.scalar_subquery(), _told.notified_at < before)
+    with store.writing() as connection:
+        gaps = _note_deleted(connection, *own)
+        connection.execute(sa.delete(tables.notification).where(*own))
+    return gaps

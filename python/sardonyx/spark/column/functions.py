@@ -1,0 +1,145 @@
+"""Matching as a column: the user's DataFrame in, the user's DataFrame out, with one column more.
+
+`matcher` prepares subscriptions once, on the driver. It returns a function that makes a column for any DataFrame, batch
+or stream; the other functions here bring that column into common shapes.
+"""
+
+from __future__ import annotations
+
+import os
+import warnings
+from typing import Any
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as sf
+from pyspark.sql.types import StructField
+
+from sardonyx.errors import SettingsError
+from sardonyx.generations import Generation
+from sardonyx.model import DeadLetter
+from sardonyx.settings import Limits
+from sardonyx.spark.column.population import Population, given_limits, prepare
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.column.udf import column_function
+from sardonyx.spark.schemas import MATCHES
+
+__all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
+
+
+def matcher(subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None) -> Matcher:
+    """Prepare subscriptions, to make columns that show which of them each document satisfies.
+
+    `subscriptions` is anything that `sardonyx.spark.prepare` accepts: a file, a folder, a table, a saved index, a list.
+    `limits` and `dtd` are those of `BrokerSettings`. A warning names subscriptions that are refused (they are also in
+    `Matcher.refused`) and joins, which a column leaves out: see `sardonyx.spark.join`. There are no warnings about what
+    `prepare` returned, because that has been checked before. Raises what `prepare` raises.
+
+        matches = matcher("subscriptions.yaml")
+        df.select("*", matches("payload", document_id="id").alias("matches"))
+    """
+    population = prepare(subscriptions, limits=limits, dtd=dtd)
+    if population is not subscriptions:
+        for warning in population.problems(with_joins=True):
+            warnings.warn(warning, stacklevel=2)
+    return Matcher(population, given_limits(limits))
+
+
+class Matcher:
+    """Makes columns with the notifications of documents. `matcher` returns one."""
+
+    def __init__(self, population: Population, limits: Limits) -> None:
+        self._population = population
+        self.index = ShippedIndex(population.generation, limits)
+        """How the index gets to the workers."""
+
+    @property
+    def refused(self) -> tuple[DeadLetter, ...]:
+        """The subscriptions that could not be registered, with their reasons."""
+        return self._population.refused
+
+    @property
+    def generation(self) -> Generation:
+        """The generation of the subscriptions."""
+        return self._population.generation
+
+    def __len__(self) -> int:
+        """How many subscriptions there are."""
+        return self.generation.subscriptions
+
+    def __call__(
+        self, payload: str | Column, *, document_id: str | Column, stream: str | Column | None = None
+    ) -> Column:
+        """A column with the notifications of each document, or its error; docs/spark.md describes its fields.
+
+        `payload` is binary (the document's own encoding counts) or a string (already decoded). `document_id` is read as
+        a string; notification ids depend on it. `stream` is the document's stream, for subscriptions that read only
+        one. Needs an active Spark session, which takes the index to the workers.
+        """
+        function = column_function(MatchTask(self.index.reference()))
+        column: Column = function(as_column(payload), as_text(document_id), as_text(stream))
+        return column
+
+
+def as_column(given: str | Column | None) -> Column:
+    """A column, or the one of a name, or nulls."""
+    return sf.lit(None) if given is None else sf.col(given) if isinstance(given, str) else given
+
+
+def quoted(name: str) -> str:
+    """The name of a column as Spark's expressions take it, whatever is in it."""
+    return "`" + name.replace("`", "``") + "`"
+
+
+def as_text(given: str | Column | None) -> Column:
+    """A column as a string."""
+    return as_column(given).cast("string")
+
+
+def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:
+    """A row for each notification: the columns of its document, `subscription_id`, `notification_id` and `result`.
+
+    `matches` is the name of the column that a `Matcher` made, which is left out. Documents without notifications have
+    no row.
+    """
+    return _each(documents, matches, sf.col(f"{quoted(matches)}.notifications"), MATCHES["notifications"])
+
+
+def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:
+    """A row for each error: the columns of its document, `subscription_id`, `kind`, `message`, `line` and `column`.
+
+    `subscription_id` is null if the document itself could not be processed. Otherwise it is the subscription that
+    failed on it.
+    """
+    error = sf.col(f"{quoted(matches)}.error")
+    reason = [error[name].alias(name) for name in ("kind", "message", "line", "column")]
+    whole = sf.struct(sf.lit(None).cast("string").alias("subscription_id"), *reason)
+    undecided = sf.col(f"{quoted(matches)}.undecided")
+    return _each(
+        documents, matches, sf.when(error.isNull(), undecided).otherwise(sf.array(whole)), MATCHES["undecided"]
+    )
+
+
+def match_counts(matches: str = "matches") -> list[Column]:
+    """Counters for `DataFrame.observe`, which needs no second pass over the documents.
+
+    They are `documents`, `matched_documents`, `notifications`, `dead_letters` (documents that could not be matched) and
+    `undecided_pairs` (subscriptions left undecided on a document).
+    """
+    notifications = sf.size(f"{quoted(matches)}.notifications")
+    return [
+        sf.count(sf.lit(1)).alias("documents"),
+        sf.count_if(notifications > 0).alias("matched_documents"),
+        sf.coalesce(sf.sum(notifications), sf.lit(0)).alias("notifications"),
+        sf.count(f"{quoted(matches)}.error").alias("dead_letters"),
+        sf.coalesce(sf.sum(sf.size(f"{quoted(matches)}.undecided")), sf.lit(0)).alias("undecided_pairs"),
+    ]
+
+
+def _each(documents: DataFrame, matches: str, elements: Column, field: StructField) -> DataFrame:
+    """A row for each element of an array; `field` is the one of `MATCHES` that has its type."""
+    others = [name for name in documents.columns if name != matches]
+    added = field.dataType.elementType.names  # type: ignore[attr-defined]
+    if both := [name for name in others if name.lower() in added]:
+        raise SettingsError(f"the documents have a column {both[0]!r} already, which is added here; rename yours")
+    return documents.select(*(sf.col(quoted(name)) for name in others), sf.inline(elements))

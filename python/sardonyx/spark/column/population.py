@@ -1,0 +1,137 @@
+"""From whatever holds subscriptions to one saved index, which Spark brings to its workers."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import shutil
+import tempfile
+import warnings
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from sardonyx import _core, compat
+from sardonyx.broker import Broker, load_index, open_broker
+from sardonyx.compat.members import OldPopulation
+from sardonyx.errors import SettingsError
+from sardonyx.generations import Generation, current, is_published, publish_generation
+from sardonyx.model import DeadLetter
+from sardonyx.settings import BrokerSettings, JoinSettings, Limits
+from sardonyx.subscriptions import is_index
+from sardonyx.system.locations import local_path, uri_scheme
+
+__all__ = ["Population", "build_index", "prepare", "temporary_directory"]
+
+
+@dataclass(frozen=True, slots=True)
+class Population(OldPopulation):
+    """Subscriptions ready for `matcher` and `join`: a saved index, and what was refused on the way to it."""
+
+    generation: Generation
+    """The saved index."""
+    refused: tuple[DeadLetter, ...] = ()
+    """The subscriptions that could not be registered; all others are in the index."""
+    warnings: tuple[str, ...] = ()
+    """What may be a mistake, as in `sardonyx.reports.RegisterReport`."""
+
+    def problems(self, with_joins: bool = False) -> Iterator[str]:
+        """Warnings about refused subscriptions and, if you ask for them, about joins, which a column leaves out."""
+        if self.refused:
+            yield f"refused subscriptions: {len(self.refused):,}, the first: {self.refused[0]}"
+        if with_joins and self.generation.joins:
+            yield (
+                f"joins among the subscriptions: {self.generation.joins:,}, which a column leaves out; "
+                "sardonyx.spark.join and match_each_batch(write_joined=...) run them"
+            )
+
+
+def given_limits(limits: Any) -> Limits:
+    """Limits as they are given, also as plain data; without any those of the environment."""
+    return BrokerSettings.from_environment().limits if limits is None else BrokerSettings(limits=limits).limits
+
+
+def given_joins(joins: Any) -> JoinSettings:
+    """The same for the settings of joins."""
+    return BrokerSettings.from_environment().joins if joins is None else BrokerSettings(joins=joins).joins
+
+
+def local_dtd(dtd: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
+    """The argument `dtd`, with a `file:` URI as its path; raises `SettingsError` for any other URI."""
+    return local_path(dtd, "dtd") if isinstance(dtd, str | os.PathLike) and uri_scheme(dtd) else dtd
+
+
+@compat.adapter("spark_frames:prepare", "subscriptions directory limits")
+def prepare(
+    subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
+) -> Population:
+    """Read subscriptions once, for both `matcher` and `join`.
+
+    `subscriptions` is a file or folder of subscriptions, anything that `Broker.register_many` takes, a `Broker`, a
+    DataFrame, a saved index, or a directory of published generations. Unless they are saved already, they go into a
+    temporary folder, which is removed when the process ends. `dtd` is that of `BrokerSettings`. A finished index keeps
+    its own, and another one beside it raises `SettingsError`, as does a URI other than `file:`.
+
+    Raises `SubscriptionFileError`, `IndexFormatError` or `GenerationError`. Single subscriptions that cannot be
+    registered are in `Population.refused`.
+    """
+    limits, dtd = given_limits(limits), local_dtd(dtd)
+    if isinstance(subscriptions, str | os.PathLike):
+        subscriptions = local_path(subscriptions, "subscriptions")
+    built = _built(subscriptions)
+    if dtd is not None and (built is not None or isinstance(subscriptions, _core.Index | Broker)):
+        raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
+    if built is not None:
+        return built
+    index, refused, left_out = build_index(subscriptions, limits, dtd)
+    for warning in left_out:
+        warnings.warn(warning, stacklevel=compat.caller_level())
+    return Population(publish_generation(index, temporary_directory()), refused, left_out)
+
+
+def _built(subscriptions: Any) -> Population | None:
+    """What is saved already and used where it lies."""
+    if isinstance(subscriptions, Population):
+        return subscriptions
+    if isinstance(subscriptions, Generation):
+        return Population(subscriptions)
+    if isinstance(subscriptions, str | Path):
+        path = Path(subscriptions)
+        if is_published(path):
+            return Population(current(path))
+        if is_index(path):
+            return Population(_open_saved(path))
+    return None
+
+
+def build_index(
+    subscriptions: Any, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
+) -> tuple[Broker | _core.Index, tuple[DeadLetter, ...], tuple[str, ...]]:
+    """An index in memory of anything that is not saved yet, the subscriptions that were refused, and warnings."""
+    if isinstance(subscriptions, _core.Index | Broker):
+        return subscriptions, (), ()
+    settings = BrokerSettings(limits=given_limits(limits), dtd=dtd)
+    if isinstance(subscriptions, str | Path):
+        broker, report = open_broker(subscriptions, settings)
+        return broker, report.refused, report.warnings
+    if hasattr(subscriptions, "toArrow"):  # a DataFrame, classic or of Spark Connect
+        subscriptions = subscriptions.toArrow()
+    broker = Broker(settings)
+    report = broker.register_many(subscriptions)
+    return broker, report.refused, report.warnings
+
+
+def _open_saved(path: Path) -> Generation:
+    index = load_index(path).index
+    assert index.content_hash is not None, "a loaded index knows its hash"
+    return Generation(
+        index.generation, index.content_hash, str(path.resolve()), len(index), joins=index.stats()["joins"]
+    )
+
+
+def temporary_directory() -> str:
+    """A folder that is removed with this process."""
+    path = tempfile.mkdtemp(prefix="sardonyx-")
+    atexit.register(shutil.rmtree, path, ignore_errors=True)
+    return path

@@ -1,0 +1,284 @@
+"""The state of joins on the driver, and what it takes to have it again after any crash.
+
+Layout, below a stream's checkpoint:
+
+    sardonyx-joins/state-N.bin        the state before batch N
+    sardonyx-joins/batch-N.arrow      what the documents of batch N have to join with, with the generation, the settings
+                                      and when they arrived
+
+Both hold a hash of the rest: a damaged file is an error, and never leads to another answer.
+
+A batch is written whole before it is joined, and a state only when the batches before it are done. So the state before
+any batch that can still be replayed is the newest one on disk not after it, and the batches between; a replayed batch
+is joined again as it was written, with the generation and settings of that time. Two states are kept, because a
+power cut may take back the last commits of Spark, which it does not force to the disk.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass
+from hashlib import blake2b
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
+from sardonyx.generations import Generation, pinned
+from sardonyx.settings import JoinSettings, Limits
+from sardonyx.system.durable import write_bytes
+from sardonyx.system.folders import numbered
+
+__all__ = ["DurableJoins", "JoinEngine", "oldest_batch", "witness_table"]
+
+FOLDER = "sardonyx-joins"
+KEPT_STATES = 2
+SNAPSHOT_BATCHES = 10
+"""Batches after which the state is written: after a crash at most so many are joined again."""
+
+_WITNESSES = pa.schema(
+    [
+        ("document", pa.uint32()),
+        ("document_id", pa.string()),
+        ("stream", pa.string()),
+        ("timestamp_us", pa.int64()),
+        ("witnesses", pa.large_binary()),
+    ]
+)
+_METADATA = b"sardonyx"
+_HASH_BYTES = 16
+
+
+def witness_table(rows: pa.Table) -> pa.Table:
+    """Documents with their witnesses as the core takes them, numbered as they come."""
+    columns: dict[str, Any] = {name: rows.column(name) for name in _WITNESSES.names[1:]}
+    return pa.table({"document": pa.array(range(rows.num_rows), pa.uint32()), **columns}).cast(_WITNESSES)
+
+
+def oldest_batch(checkpoint: str | Path) -> int | None:
+    """The first batch that joins may still need the pinned generation of; None if a stream has had no joins."""
+    return min(_numbers(Path(checkpoint) / FOLDER, "state", "bin"), default=None)
+
+
+class JoinEngine:
+    """An index, and the state of its joins."""
+
+    def __init__(self, generation: Generation, settings: Mapping[str, Any], limits: Limits) -> None:
+        """An empty state; `settings` are those of `JoinSettings.for_core`. Raises what loading an index raises."""
+        self.generation = generation
+        self.settings = dict(settings)
+        self._limits = limits
+        self.index = _core.Index.load(
+            generation.path, verify=False, cost_limit=limits.cost_limit, limits=limits.for_core()
+        )
+        if self.index.content_hash != generation.content_hash:
+            raise GenerationError(f"{generation.path} holds another index than generation {generation.number} was")
+        self._state = _core.JoinState(cost_limit=limits.cost_limit, **settings)
+
+    def join(self, witnesses: pa.Table, arrival_us: int | None) -> dict[str, Any]:
+        """What documents join with, all of them as one batch that arrived then; see `_core.JoinState.publish`."""
+        said: dict[str, Any] = self._state.hear(self.index, witnesses, together=True, arrival_us=arrival_us)
+        return said
+
+    def save(self) -> bytes:
+        """The state, for another engine."""
+        saved: bytes = self._state.save(self.index)
+        return saved
+
+    def restore(self, saved: bytes) -> None:
+        """Go on with what `save` gave, with this generation or another; raises `IndexFormatError`."""
+        self._state.restore(self.index, saved)
+
+    def moved(self, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
+        """The same state with another generation or other settings; this engine if they are the same."""
+        if (generation.content_hash, settings) == (self.generation.content_hash, self.settings):
+            return self
+        engine = JoinEngine(generation, settings, self._limits)
+        engine.restore(self.save())
+        return engine
+
+    def stats(self) -> dict[str, int | None]:
+        """The watermark (`watermark_us`, None before the first document), and what is kept; see docs/joins.md."""
+        return {"watermark_us": self._state.watermark_us, **self._state.stats()}
+
+
+@dataclass(frozen=True, slots=True)
+class _Written:
+    """A batch as it is on disk."""
+
+    content_hash: str
+    settings: dict[str, Any]
+    arrival_us: int | None
+    witnesses: pa.Table
+
+
+class DurableJoins:
+    """The joins of one stream: a batch gives the same as often as Spark repeats it."""
+
+    def __init__(self, directory: str | Path, checkpoint: str | Path, settings: JoinSettings, limits: Limits) -> None:
+        """`directory` is where the generations are that batches are pinned to, `checkpoint` the stream's."""
+        self._directory = Path(directory)
+        self._checkpoint = Path(checkpoint)
+        self._folder = self._checkpoint / FOLDER
+        self._settings = settings.for_core()
+        self._limits = limits
+        self._engine: JoinEngine | None = None
+        self._next: int | None = None
+        """The batch that `_engine` is ready for."""
+        # A mistake in the settings is reported here, and not by a worker.
+        _core.JoinState(cost_limit=limits.cost_limit, **self._settings)
+        for half in (*self._folder.glob(".state-*.bin-*"), *self._folder.glob(".batch-*.arrow-*")):
+            half.unlink()
+
+    def join(
+        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table
+    ) -> tuple[JoinEngine, pa.Table, dict[str, Any]]:
+        """Join a batch, which is pinned to a generation; returns the engine, the witnesses and what it said.
+
+        `rows` are the batch's documents with their witnesses. Where the batch has been joined before, what was written
+        then is used again, provided that it is of the same documents: as if they arrived when they did first.
+        """
+        engine = self._before(batch_id, generation)
+        self._engine = None
+        written = self._written(batch_id, generation, arrival_us, witness_table(rows))
+        engine = engine.moved(generation, written.settings)
+        said = engine.join(written.witnesses, written.arrival_us)
+        self._engine, self._next = engine, batch_id + 1
+        return engine, written.witnesses, said
+
+    def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
+        """The state before a batch; what is no longer needed is dropped, and what will be is written."""
+        states = self._numbers("state", "bin")
+        if self._engine is not None and self._next == batch_id:
+            if batch_id - max(states, default=0) >= SNAPSHOT_BATCHES:
+                self._write_state(batch_id, self._engine)
+            return self._engine
+        if not states:
+            engine = JoinEngine(generation, self._settings, self._limits)
+            self._write_state(batch_id, engine)
+            return engine
+        return self._rebuilt(batch_id, generation)
+
+    def _rebuilt(self, batch_id: int, generation: Generation) -> JoinEngine:
+        start = max((number for number in self._numbers("state", "bin") if number <= batch_id), default=None)
+        if start is None:
+            raise JoinStateError(
+                f"{self._folder} has no state of joins before batch {batch_id}; it belongs to a later time than "
+                "Spark's own files in the checkpoint"
+            )
+        for number in self._numbers("state", "bin"):
+            if number > batch_id:
+                # Spark has gone back; what comes now need not be what came then.
+                self._place("state", number, "bin").unlink()
+        engine: JoinEngine | None = None
+        for number in range(start, batch_id):
+            written = self._read(number)
+            used = pinned(self._directory, self._checkpoint, number)
+            if written is None or used is None or used.content_hash != written.content_hash:
+                raise self._unusable(
+                    self._folder,
+                    f"cannot rebuild the join state before batch {batch_id}: batch {number} is missing, or its pin is",
+                )
+            engine = (
+                self._restored(start, used, written.settings)
+                if engine is None
+                else engine.moved(used, written.settings)
+            )
+            engine.join(written.witnesses, written.arrival_us)
+        return self._restored(start, generation, self._settings) if engine is None else engine
+
+    def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
+        engine = JoinEngine(generation, settings, self._limits)
+        place = self._place("state", number, "bin")
+        try:
+            engine.restore(place.read_bytes())
+        except IndexFormatError as error:
+            raise self._unusable(place, error.message) from error
+        return engine
+
+    def _write_state(self, batch_id: int, engine: JoinEngine) -> None:
+        write_bytes(self._place("state", batch_id, "bin"), engine.save())
+        kept = sorted(self._numbers("state", "bin"))[-KEPT_STATES:]
+        # States go last: a batch without a state before it is of no use, a state without batches is.
+        for name, suffix in (("batch", "arrow"), ("state", "bin")):
+            for number in self._numbers(name, suffix):
+                if number < kept[0]:
+                    self._place(name, number, suffix).unlink()
+
+    def _written(self, batch_id: int, generation: Generation, arrival_us: int, witnesses: pa.Table) -> _Written:
+        """The batch as it was written before, or as it is written now."""
+        former = self._read(batch_id)
+        if (
+            former is not None
+            and former.content_hash == generation.content_hash
+            and _documents(former.witnesses) == _documents(witnesses)
+        ):
+            return former
+        written = _Written(generation.content_hash, self._settings, arrival_us, witnesses)
+        about = {
+            "content_hash": generation.content_hash,
+            "settings": self._settings,
+            "arrival_us": arrival_us,
+        }
+        schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
+        out = pa.BufferOutputStream()
+        with pa.ipc.new_stream(out, schema, options=pa.ipc.IpcWriteOptions(compression="zstd")) as stream:
+            stream.write_table(witnesses.cast(schema))
+        data = out.getvalue().to_pybytes()
+        write_bytes(self._place("batch", batch_id, "arrow"), data + _hash(data))
+        return written
+
+    def _read(self, batch_id: int) -> _Written | None:
+        place = self._place("batch", batch_id, "arrow")
+        if not place.exists():
+            return None
+        found = place.read_bytes()
+        if found.startswith(b"ARROW1"):
+            try:
+                return _read_unhashed(found)
+            except (pa.ArrowException, OSError, ValueError, KeyError, TypeError) as error:
+                raise self._unusable(place, f"the file is damaged: {error}") from error
+        data = found[:-_HASH_BYTES]
+        if _hash(data) != found[-_HASH_BYTES:]:
+            raise self._unusable(place, "the file is damaged: its hash does not match its content")
+        table = pa.ipc.open_stream(data).read_all()
+        about = json.loads(table.schema.metadata[_METADATA])
+        return _Written(about["content_hash"], about["settings"], about["arrival_us"], table)
+
+    def _unusable(self, place: Path, reason: str) -> JoinStateError:
+        return JoinStateError(
+            f"{place}: {reason}. Put back a copy of {self._folder}, or remove the folder and set allow_state_loss "
+            "for one run: then joins start from empty state"
+        )
+
+    def _place(self, name: str, number: int, suffix: str) -> Path:
+        return self._folder / f"{name}-{number}.{suffix}"
+
+    def _numbers(self, name: str, suffix: str) -> list[int]:
+        return _numbers(self._folder, name, suffix)
+
+
+def _numbers(folder: Path, name: str, suffix: str) -> list[int]:
+    return [number for number, _ in numbered(folder, name, f".{suffix}")]
+
+
+def _read_unhashed(content: bytes) -> _Written:
+    """A batch as release 3cc8c1a logged it: an Arrow file without arrival time, so no timestamp is too far ahead."""
+    table = pa.ipc.open_file(content).read_all()
+    about = json.loads(table.schema.metadata[_METADATA])
+    # Its witnesses lack the list that now comes first; eight zero bytes encode an empty one.
+    encoded = [bytes(8) + old if old else old for old in table["witnesses"].to_pylist()]
+    table = table.drop_columns("witnesses").append_column("witnesses", pa.array(encoded, pa.large_binary()))
+    return _Written(about["content_hash"], JoinSettings().for_core() | about["settings"], None, table)
+
+
+def _hash(data: bytes) -> bytes:
+    return blake2b(data, digest_size=_HASH_BYTES).digest()
+
+
+def _documents(witnesses: pa.Table) -> Counter[tuple[str | None, str]]:
+    return Counter(zip(witnesses["stream"].to_pylist(), witnesses["document_id"].to_pylist(), strict=True))

@@ -1,0 +1,127 @@
+"""Reading a pipeline's documents, the same way whatever the settings of the session."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import re
+from typing import Any
+
+from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as sf
+from pyspark.sql.types import StringType, TimestampType
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.inputs.growing import too_large, whole_content
+from sardonyx.spark.inputs.records import record_rows
+from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.schemas import REASON
+from sardonyx.system.locations import uri_scheme
+
+__all__ = ["source_documents"]
+
+_SQL_SETTINGS = {
+    "spark.sql.session.timeZone": "UTC",
+    "spark.sql.timestampType": "TIMESTAMP_LTZ",
+    "spark.sql.caseSensitive": "false",
+    # A value that an expression cannot convert becomes null. Otherwise its batch would fail on every retry.
+    "spark.sql.ansi.enabled": "false",
+    "spark.sql.legacy.sizeOfNull": "false",
+    "spark.sql.legacy.timeParserPolicy": "CORRECTED",
+    "spark.sql.streaming.schemaInference": "true",
+}
+"""How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
+
+_WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
+"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+
+
+def source_documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
+    """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
+
+    Files also have `error`, the reason for a missing payload. Raises `SettingsError`, and Spark's errors.
+    """
+    # Spark binds these settings when it analyses a plan. So a private copy of the session analyses it, and the caller's
+    # session, unchanged, runs it: the query is among its `streams`, and its listeners see it.
+    private = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
+    for name, value in _SQL_SETTINGS.items():
+        private.conf.set(name, settings.spark.get(name, value))
+    plan = _documents(private, settings)._jdf.queryExecution().analyzed()
+    datasets = getattr(spark._jvm, "org.apache.spark.sql.classic.Dataset")
+    return DataFrame(datasets.ofRows(spark._jsparkSession, plan), spark)
+
+
+def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
+    source, streaming = settings.source, settings.checkpoint is not None
+    path = source.path if source.path is None or uri_scheme(source.path) else os.path.abspath(source.path)
+    is_files, location = source.format == "binaryFile", path or source.options.get("path")
+    is_local = is_files and (location is None or HadoopPath(spark, location, source.options).is_local)
+    if source.record is not None and is_files and not is_local:
+        raise SettingsError(
+            f"source.record splits local or mounted files only, but Spark reads {location} from another file system: "
+            "mount it, and give the mount as a file: URI"
+        )
+    reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
+    if source.columns is not None:
+        reader = reader.schema(source.columns)
+    if is_files:
+        reader = reader.options(recursiveFileLookup="true", **(_WITHOUT_CHECKSUMS if is_local else {}))
+    found: DataFrame = reader.options(**source.options).load(*([] if path is None else [path]))
+    for name in ("payload", "document_id"):
+        column = getattr(source, name)
+        if column == name and column not in found.columns and not is_files:
+            there = ", ".join(found.columns)
+            raise SettingsError(f"source.{name} has to be given: the source has no column {name!r}, but {there}")
+    document_id = sf.expr(source.document_id)
+    if is_files and source.document_id == "document_id" and path is not None:
+        document_id = _below("path", path)
+    columns = {
+        "document_id": document_id.cast("string"),
+        "payload": sf.expr(source.payload),
+        "stream": sf.coalesce(sf.expr(source.stream_column or "null").cast("string"), sf.lit(source.stream)),
+        "timestamp": sf.expr(source.timestamp or "null"),
+    }
+    if source.record is not None:
+        found = record_rows(found.select("path", "modificationTime"), source.record, limits=settings.limits)
+        columns["document_id"] = sf.concat(document_id, sf.lit("#"), sf.col("record").cast("string"))
+        documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
+    elif is_files and source.payload == "content" and (is_local or not streaming):
+        documents = _within_limit(found, columns, settings.limits.document_bytes)
+    else:
+        documents = _select(found, **columns)
+    return _in_session_zone(documents) if source.timestamp else documents
+
+
+def _within_limit(files: DataFrame, columns: dict[str, Column], limit: int) -> DataFrame:
+    """Files as documents, without reading those above the limit, which could exhaust an executor's memory."""
+    if files.isStreaming:
+        # The union below would be a second source in the checkpoint.
+        read = _select(files, **columns | {"payload": whole_content(limit)})
+        return read.withColumns({"error": sf.col("payload.error"), "payload": sf.col("payload.content")})
+    nothing = sf.lit(None)
+    error = sf.struct(sf.lit("limit"), sf.lit(too_large(limit)), nothing, nothing).cast(REASON)
+    small = _select(files.where(sf.col("length") <= limit), **columns, error=nothing)
+    return small.union(_select(files.where(sf.col("length") > limit), **columns | {"payload": nothing}, error=error))
+
+
+def _in_session_zone(documents: DataFrame) -> DataFrame:
+    """Give timestamps without a zone that of the private session; joins would read them in the caller's."""
+    given = sf.col("timestamp")
+    instant = given.try_cast(TimestampType())
+    if isinstance(documents.schema["timestamp"].dataType, StringType):  # invalid text stays, to be reported
+        instant = sf.coalesce(sf.date_format(instant, "yyyy-MM-dd HH:mm:ss.SSSSSSXXX"), given)
+    return documents.withColumn("timestamp", instant)
+
+
+def _select(frame: DataFrame, **columns: Column) -> DataFrame:
+    return frame.select(*(column.alias(name) for name, column in columns.items()))
+
+
+def _below(path: str, root: str) -> Column:
+    """The path of a file below the source's path (up to its first wildcard), or its name if it is that path."""
+    authority = r"^(?:[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?)?"
+    steps = re.sub(authority, "", root).rstrip("/").split("/")
+    fixed = "/".join(itertools.takewhile(lambda step: not re.search(r"(?<!\\)[*?\[{]", step), steps))
+    inner = sf.regexp_replace(path, f"{authority}{re.escape(fixed)}(?:/+|$)", "")
+    return sf.when(inner == "", sf.element_at(sf.split(path, "/"), -1)).otherwise(inner)

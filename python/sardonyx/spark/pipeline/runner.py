@@ -1,0 +1,286 @@
+"""`sardonyx run`: source, subscriptions and sink put together, with nothing but what users of Spark have themselves.
+
+Results are rows of `schemas.JOINED`, one for each notification and for each fault.
+"""
+
+from __future__ import annotations
+
+import logging
+import signal
+import threading
+import time
+import uuid
+import warnings
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from dataclasses import dataclass
+from typing import Any
+
+from pyspark.sql import Column, DataFrame, Observation, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx import compat
+from sardonyx.spark.column.functions import Matcher, match_counts
+from sardonyx.spark.column.population import local_dtd, prepare
+from sardonyx.spark.joins.batch import join, only_of_joins
+from sardonyx.spark.pipeline.reading import source_documents
+from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.writing import open_sink
+from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.session import local_session
+from sardonyx.spark.streams.checkpoint import checkpoint_path
+from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.system.locations import local_path
+
+__all__ = ["BatchReport", "result_rows", "run_pipeline"]
+
+POLL_S = 0.2
+"""How often the caller's thread looks for the end and for Ctrl-C."""
+
+OBSERVATION_WAIT_S = 2.0
+"""How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
+
+_LOG = logging.getLogger("sardonyx")
+
+
+@dataclass(frozen=True, slots=True)
+class BatchReport:
+    """What became of a batch of documents."""
+
+    batch_id: int
+    """The number of the micro-batch; 0 without a checkpoint."""
+    generation: int
+    """The generation of the subscriptions."""
+    counts: dict[str, int]
+    """Those of `match_counts`, and `joined`: notifications of joins."""
+    refused_subscriptions: int
+    """Subscriptions that could not be registered, and so match nothing."""
+    duration_s: float
+    """From the start of the batch until its results were written."""
+    joins: dict[str, Any]
+    """What joins keep, see `EachBatch.join_stats`; empty without joins."""
+
+
+class Hooks:
+    """Where `sardonyx.compat` extends a run; these do nothing extra."""
+
+    metrics: tuple[str, ...] = ()
+    """SQL aggregates over the documents, for `BatchReport.counts`."""
+
+    def batch(self, each: EachBatch, documents: DataFrame, batch_id: int) -> None:
+        """Process a micro-batch."""
+        each(documents, batch_id)
+
+    def count(self, report: BatchReport, joined: DataFrame | None) -> None:
+        """Add to the counts of a batch before they are stored."""
+
+    def poll(self) -> None:
+        """Called regularly in the caller's thread."""
+
+
+@compat.adapter("spark_pipeline:run_pipeline", "config on_progress spark")
+def run_pipeline(
+    settings: PipelineSettings, on_batch: Callable[[BatchReport], None] | None = None, spark: SparkSession | None = None
+) -> None:
+    """Run a pipeline: as a stream if it has a checkpoint, otherwise once over the documents that are there.
+
+    `on_batch` is called after each batch. `spark` is the session to use; by default it is `local_session`, which stays
+    open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
+    it again, and it continues where it was.
+
+    Raises `SettingsError` for a URI where a local path is needed and for a stream's sink with another run's results,
+    `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
+    such as its `AnalysisException` if the sink of a single run exists.
+    """
+    # Refuse URIs before the JVM starts.
+    local_path(settings.subscriptions, "subscriptions")
+    local_dtd(settings.dtd)
+    if settings.checkpoint is not None:
+        checkpoint_path(settings.checkpoint)
+    session = spark or local_session(settings.cores, settings=settings.spark)
+    run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
+
+
+def run_documents(
+    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+) -> None:
+    """Run a pipeline over documents with the columns of `source_documents`."""
+    if settings.checkpoint is None:
+        _run_once(documents, settings, on_batch, hooks)
+    else:
+        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks)
+
+
+def _run_once(
+    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+) -> None:
+    spark = documents.sparkSession
+    started, counts = time.monotonic(), Observation()
+    sink = open_sink(spark, settings, None)
+    population = prepare(settings.subscriptions, limits=settings.limits, dtd=settings.dtd)
+    for problem in population.problems():
+        warnings.warn(problem, stacklevel=2)
+    matches = Matcher(population, settings.limits)
+    matched = documents.select("*", matches("payload", document_id="document_id", stream="stream").alias("matches"))
+    joined = None
+    if population.generation.joins:
+        names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
+        joined = only_of_joins(join(documents, population, **names, joins=settings.joins, limits=settings.limits))
+    results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
+    tag = f"sardonyx-{uuid.uuid4().hex}"
+
+    def write() -> None:
+        spark.sparkContext.addJobTag(tag)  # of this thread only
+        sink.claim()
+        sink.write(results, 0, matches)
+
+    _interruptible(write, lambda: spark.sparkContext.cancelJobsWithTag(tag), hooks.poll)
+    report = _report(0, matches, counts, joined, started, {})
+    hooks.count(report, joined)
+    sink.finish(0, matches, report.counts)
+    if not report.counts["documents"]:
+        source = settings.source
+        what = "document" if source.record is None else f"element {source.record!r}"
+        warnings.warn(f"there is no {what} in {source.path or source.format}", stacklevel=2)
+    on_batch(report)
+
+
+class _PipelineBatch(EachBatch):
+    """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
+
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:
+        self.checkpoint.enter(batch.sparkSession, batch_id)
+        if written := self.checkpoint.written_documents(batch_id):
+            if (left := batch.count()) < written:
+                _LOG.warning(
+                    "batch %s is replayed, but the source has only %s of its %s documents: its results are kept",
+                    batch_id, left, written,
+                )  # fmt: skip
+                return
+            self.checkpoint.record_written(batch_id, None)
+        super().__call__(batch, batch_id)
+
+
+def _run_stream(
+    documents: DataFrame,
+    settings: PipelineSettings,
+    checkpoint: str,
+    on_batch: Callable[[BatchReport], None],
+    hooks: Hooks,
+) -> None:
+    started, busy = time.monotonic(), threading.Lock()
+
+    def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
+        counts = Observation()
+        results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
+        assert each.matcher is not None
+        sink.write(results, batch_id, each.matcher)
+        _ensure_observed(results, counts)
+        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
+        hooks.count(report, joined)
+        sink.finish(batch_id, each.matcher, report.counts)
+        each.checkpoint.record_written(batch_id, report.counts["documents"])
+        on_batch(report)
+
+    def match(batch: DataFrame, batch_id: int) -> None:
+        nonlocal started
+        started = time.monotonic()
+        with busy:
+            sink.claim()
+            hooks.batch(each, batch, batch_id)
+
+    columns = ("payload", "document_id", "stream", "timestamp")
+    options = (settings.joins, settings.limits, settings.dtd, settings.allow_state_loss)
+    each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options)
+    each.checkpoint.check_start()
+    sink = open_sink(documents.sparkSession, settings, each.checkpoint)
+    writer = documents.writeStream.foreachBatch(match)
+    writer = writer.option("checkpointLocation", f"file:{each.checkpoint.spark_path}")
+    trigger: dict[str, Any] = {"availableNow": True}
+    if not isinstance(settings.trigger, str):
+        trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}
+    query = writer.trigger(**trigger).start()
+
+    def stop() -> None:
+        """Let a batch in flight end, unless Ctrl-C comes again: then the next run repeats it."""
+        try:
+            with busy:
+                pass
+        finally:
+            query.stop()
+
+    _interruptible(query.awaitTermination, stop, hooks.poll)
+
+
+def _ensure_observed(results: DataFrame, counts: Observation) -> None:
+    """Evaluate the results if the sink did not: Delta skips a replayed batch, and `counts.get` would block forever."""
+    assert counts._jo is not None
+    observed, deadline = counts._jo.future(), time.monotonic() + OBSERVATION_WAIT_S
+    while not observed.isCompleted():
+        if time.monotonic() > deadline:
+            results.write.save(format="noop", mode="append")
+            return
+        time.sleep(0.005)
+
+
+def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:
+    """Work in a thread, so that Ctrl-C finds this one outside of a call to the JVM, whose connection it would break."""
+    in_main = threading.current_thread() is threading.main_thread()
+    # PySpark's own handler would cancel a batch in flight.
+    former = signal.signal(signal.SIGINT, signal.default_int_handler) if in_main else None
+    with ThreadPoolExecutor(1) as executor:
+        job = executor.submit(work)
+        try:
+            while not wait([job], POLL_S).done:
+                poll()
+        finally:
+            stop()
+            if in_main:
+                signal.signal(signal.SIGINT, former)
+        job.result()
+
+
+def result_rows(matched: DataFrame, joined: DataFrame | None = None) -> DataFrame:
+    """Notifications and faults as rows of `schemas.JOINED`.
+
+    `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
+    `joined` is what joins gave of the same documents.
+    """
+    nothing = sf.lit(None)
+    reason = JOINED["error"].dataType
+    names = JOINED.names[1:]
+
+    def row(**values: Column) -> Column:
+        columns = [values.get(name, nothing).cast(JOINED[name].dataType).alias(name) for name in names]
+        return sf.struct(*columns)
+
+    def pair(found: Column) -> Column:
+        of_pair = {name: found[name] for name in ("subscription_id", "notification_id", "result")}
+        return row(**of_pair)
+
+    def undecided(found: Column) -> Column:
+        error = sf.struct(*(found[name].alias(name) for name in reason.names))  # type: ignore[attr-defined]
+        return row(subscription_id=found["subscription_id"], error=error)
+
+    error = sf.coalesce("error", "matches.error") if "error" in matched.columns else sf.col("matches.error")
+    failed = sf.array(row(error=error))
+    rows = sf.concat(
+        sf.transform("matches.notifications", pair),
+        sf.transform("matches.undecided", undecided),
+        sf.when(sf.col("matches.error").isNotNull(), failed).otherwise(sf.slice(failed, 1, 0)),
+    )
+    results = matched.select("document_id", sf.inline(rows))
+    return results if joined is None else results.unionByName(joined)
+
+
+def _report(
+    batch_id: int,
+    matches: Matcher,
+    counts: Observation,
+    joined: DataFrame | None,
+    started: float,
+    joins: dict[str, Any],
+) -> BatchReport:
+    numbers = {**counts.get, "joined": 0 if joined is None else joined.where("error IS NULL").count()}
+    duration_s = time.monotonic() - started
+    return BatchReport(batch_id, matches.generation.number, numbers, len(matches.refused), duration_s, joins)

@@ -1,0 +1,164 @@
+"""What `sardonyx run` does, as settings: Spark's own formats and options, and which columns hold the documents."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from typing import Annotated, Any, Literal
+
+from pydantic import Field, PlainValidator, model_validator
+from pydantic_core import PydanticCustomError
+
+from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
+from sardonyx.spark.column.population import given_joins, given_limits
+
+__all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
+
+_COLUMNS: dict[str, dict[str, str]] = {
+    "binaryFile": {"payload": "content", "timestamp": "modificationTime"},
+    "kafka": {
+        "payload": "value",
+        "document_id": "concat_ws('-', topic, partition, offset)",
+        "timestamp": "timestamp",
+    },
+}
+"""Where formats of Spark have documents, if the settings do not say it."""
+
+
+FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
+"""Formats of Spark that write folders of files, and can hold the results."""
+
+
+def _path(given: Any) -> Any:
+    """A text alone is the path."""
+    return {"path": given} if isinstance(given, str) else given
+
+
+def _trigger(given: Any) -> Any:
+    """Read `available_now`, or seconds."""
+    if given == "available_now":
+        return given
+    with suppress(TypeError, ValueError):
+        if not isinstance(given, bool) and 0 <= float(given) < math.inf:
+            return float(given)
+    raise PydanticCustomError("trigger", "Input should be available_now, or the seconds between batches")
+
+
+Trigger = Annotated[
+    Literal["available_now"] | float, PlainValidator(_trigger, json_schema_input_type=Literal["available_now"] | float)
+]
+
+
+class SourceSettings(Settings, frozen=True):
+    """Where the documents are: what `spark.read` or `spark.readStream` reads.
+
+    >>> SourceSettings(path="inbox").payload
+    'content'
+    """
+
+    path: str | None = Field(default=None, description="A file, a folder or a pattern; for formats that have one.")
+    format: str = Field(default="binaryFile", description="Any format of Spark. `binaryFile`: each file is a document.")
+    options: dict[str, str] = Field(default={}, description="Options of Spark's reader, such as `pathGlobFilter`.")
+    columns: str | None = Field(default=None, description="The schema, as DDL. None: as Spark finds it.")
+    record: str | None = Field(
+        default=None, description="Name of the element that is one document, to split large files into their records."
+    )
+    payload: str = Field(default="payload", description="The column with the XML, or an SQL expression of it.")
+    document_id: str = Field(
+        default="document_id",
+        description="The column with the document's id, or an SQL expression. For files: the path below `path`.",
+    )
+    timestamp: str | None = Field(
+        default=None, description="When a document happened, as a column or expression; for joins."
+    )
+    stream: str | None = Field(default=None, description="The name of the stream that all documents belong to.")
+    stream_column: str | None = Field(
+        default=None, description="Where documents say to which stream they belong: a column or expression."
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _columns_of_format(cls, given: Any) -> Any:
+        given = _path(given)
+        if not isinstance(given, dict):
+            return given
+        known = _COLUMNS.get(given.get("format") or "binaryFile", {})
+        return {**known, **{name: value for name, value in given.items() if value is not None}}
+
+
+class SinkSettings(Settings, frozen=True):
+    """Where the results go: what `DataFrame.write` writes.
+
+    >>> SinkSettings(path="results").format
+    'parquet'
+    """
+
+    path: str | None = Field(default=None, description="A folder or table location; for formats that have one.")
+    format: str = Field(default="parquet", description="Any format of Spark that can hold structs; `console` prints.")
+    options: dict[str, str] = Field(default={}, description="Options of Spark's writer.")
+    by_outcome: bool = Field(
+        default=False,
+        description="For files: partition each batch into `outcome=notification` and `outcome=dead_letter`, with the "
+        "fields of `error` as columns. Without a checkpoint, a run then replaces the previous one. A directory keeps "
+        "the layout that it began with.",
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _of_path(cls, given: Any) -> Any:
+        return _path(given)
+
+    @model_validator(mode="after")
+    def _has_a_place(self) -> SinkSettings:
+        if self.format in FILE_FORMATS and self.path is None and "path" not in self.options:
+            raise PydanticCustomError(
+                "path", "Input should have a path, where {format} is written", {"format": self.format}
+            )
+        if self.by_outcome and (self.format not in FILE_FORMATS or self.path is None):
+            raise PydanticCustomError("by_outcome", "Input should have a file format and a path, for by_outcome")
+        return self
+
+
+class PipelineSettings(Settings, frozen=True):
+    """A whole pipeline: documents, subscriptions, results, and how to run it.
+
+    >>> PipelineSettings(source={"path": "inbox"}, subscriptions="alerts.yaml", sink={"format": "console"}).trigger
+    'available_now'
+    """
+
+    source: SourceSettings = Field(description="The documents.")
+    subscriptions: str = Field(
+        description="A file or folder of subscriptions, a saved index, or a directory of published generations. A "
+        "stream takes up what changes there with its next micro-batch."
+    )
+    sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
+    checkpoint: str | None = Field(
+        default=None,
+        description="Folder of the stream's progress, on a local or mounted file system. None: run once over what is "
+        "there.",
+    )
+    trigger: Annotated[
+        Literal["available_now"] | float, PlainValidator(_trigger, json_schema_input_type=str | float)
+    ] = Field(
+        default="available_now",
+        description="For streams: all that is there and then stop, or the seconds between batches.",
+    )
+    joins: JoinSettings = Field(default_factory=lambda: given_joins(None), description="How joins keep time and state.")
+    limits: Limits = Field(
+        default_factory=lambda: given_limits(None),
+        description="What a document and a query may cost.",
+    )
+    dtd: Dtd | None = Field(default=None, description="The DTD that most documents follow.")
+    allow_state_loss: bool = Field(
+        default=False,
+        description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "
+        "or outdated checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
+    )
+    cores: int = Field(default=2, ge=1, description="Tasks at once, if the pipeline starts a local session.")
+    spark: dict[str, str] = Field(default={}, description="Settings of Spark, if the pipeline starts the session.")
+
+    @model_validator(mode="after")
+    def _triggers_a_stream(self) -> PipelineSettings:
+        if self.checkpoint is None and self.trigger != "available_now":
+            raise PydanticCustomError("trigger", "a trigger needs a checkpoint, which makes a stream")
+        return self

@@ -1,0 +1,220 @@
+"""Writing a pipeline's results: idempotently where the format allows it, and never over another job's."""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+from collections.abc import Mapping
+from dataclasses import asdict
+
+from py4j.protocol import Py4JError
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.pipeline.results import Owner, outcome_rows
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+from sardonyx.spark.streams.checkpoint import Checkpoint
+
+__all__ = ["Sink", "open_sink"]
+
+_BATCH = re.compile(r"batch_id=(\d+)")
+_STAGING = "_sardonyx-staging"
+_TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
+"""Entries that show that a directory is a table already."""
+_DELTA_COMMITS = "_delta_log/*.json"
+_KAFKA_REQUEST_BYTES = 1024 * 1024
+"""The default of the producer's `max.request.size`."""
+_KAFKA_OVERHEAD_BYTES = 128
+_KAFKA_ID_CHARACTERS = 1024
+"""What the dead letter for an oversized record keeps of each id."""
+_LOG = logging.getLogger("sardonyx")
+
+
+def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint | None) -> Sink:
+    """The sink of a run, unchanged; raises `SettingsError` if it holds results that this run does not continue."""
+    sink = settings.sink
+    if sink.format in FILE_FORMATS and sink.path is not None and (checkpoint is not None or sink.by_outcome):
+        return _BatchDirectories(sink, checkpoint, HadoopPath(spark, sink.path, sink.options))
+    if checkpoint is not None and checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
+        start = f"checkpoint {checkpoint.path} is new, so the stream starts at batch 0"
+        has_rows = _has_rows(spark, sink)
+        if has_rows and not settings.allow_state_loss:
+            raise SettingsError(
+                f"{start}, but the {sink.format} sink has rows already, which it might duplicate. Restore the "
+                "checkpoint that wrote them, use another sink, or set allow_state_loss (--allow-state-loss) for one "
+                "run to append anyway"
+            )
+        if has_rows is not False:
+            _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, sink.format)
+    if checkpoint is not None and sink.format == "delta":
+        _check_delta_version(spark, settings, checkpoint)
+    return Sink(sink, checkpoint)
+
+
+def _check_delta_version(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint) -> None:
+    """Refuse a checkpoint that is behind its table: Delta ignores every write up to the last `txnVersion`."""
+    sink = settings.sink
+    path = sink.path or sink.options.get("path")
+    if path is None or checkpoint.stream_id is None:
+        return
+    directory = HadoopPath(spark, path, sink.options)
+    if not directory.has(_DELTA_COMMITS):
+        return
+    try:
+        tables = getattr(spark._jvm, "io.delta.tables.DeltaTable")
+        table = tables.forPath(spark._jsparkSession, str(directory), _file_system_options(sink))
+        version = table.deltaLog().startTransaction().txnVersion(checkpoint.stream_id)
+    except (Py4JError, TypeError) as error:  # Delta has no public API for it
+        _LOG.warning("cannot check that the checkpoint is as recent as the Delta table %s: %s", directory, error)
+        return
+    if version <= checkpoint.last_planned:
+        return
+    found = f"the sink {directory} holds results up to batch {version}, which {checkpoint.path} has not reached"
+    if not settings.allow_state_loss:
+        raise SettingsError(
+            f"{found}, so Delta would skip new results. Restore the latest checkpoint, or set allow_state_loss "
+            "(--allow-state-loss) for one run to append anyway, possibly duplicates"
+        )
+    _LOG.warning("%s; appending under a new txnAppId, as allow_state_loss asks", found)
+    checkpoint.renew_id()
+
+
+def _file_system_options(sink: SinkSettings) -> dict[str, str]:
+    return {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
+
+
+def _has_rows(spark: SparkSession, sink: SinkSettings) -> bool | None:
+    """Whether a table has rows; `None` for sinks such as Kafka, which a writer may not be allowed to read."""
+    path = sink.path or sink.options.get("path")
+    if path is None or sink.format not in ("delta", *FILE_FORMATS):
+        return None
+    directory = HadoopPath(spark, path, sink.options)
+    if sink.format != "delta":
+        return any(map(_TABLE.fullmatch, directory.names()))
+    access = _file_system_options(sink)
+    return directory.has(_DELTA_COMMITS) and not spark.read.options(**access).load(path, "delta").isEmpty()
+
+
+class Sink:
+    """Any format of Spark: a stream appends to it, and a single run fails if it exists."""
+
+    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
+        self._settings = settings
+        self._checkpoint = checkpoint
+
+    def claim(self) -> None:
+        """Make sure that the sink is this run's, before a batch is pinned."""
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+        """Write the rows of a batch, which have the columns of `schemas.JOINED`."""
+        sink = self._settings
+        if sink.format == "console":
+            results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
+            results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
+            return
+        writer = (_as_messages(results, sink.options) if sink.format == "kafka" else results).write
+        if self._checkpoint is not None:
+            writer = writer.mode("append")
+            if sink.format == "delta":
+                writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
+        writer.format(sink.format).options(**sink.options).save(sink.path)
+
+    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+        """Store what is known of a batch once its rows are written."""
+
+
+class _BatchDirectories(Sink):
+    """Files in a directory for each batch, which a replay replaces; `results.py` has the layouts."""
+
+    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None, directory: HadoopPath) -> None:
+        super().__init__(settings, checkpoint)
+        self._directory = directory
+        self._claimed = False
+        self._owner = self._checked_owner()
+
+    def _checked_owner(self) -> Owner:
+        """This run as the owner; raises `SettingsError` unless every batch in the directory is its own."""
+        found, names, checkpoint = Owner.of(self._directory), self._directory.names(), self._checkpoint
+        batches = [int(batch[1]) for batch in map(_BATCH.fullmatch, names) if batch]
+        run, last = None, 0 if found else -1
+        if checkpoint is not None:
+            # If Spark's offsets were rewound, its next batch replaces one directory and would duplicate any later ones.
+            run, last = checkpoint.stream_id, min(checkpoint.last_batch, checkpoint.last_planned + 1)
+        # A directory keeps its layout, because Spark cannot read a mix of both.
+        by_outcome = found.by_outcome if found else self._settings.by_outcome
+        if batches and found is None:
+            by_outcome = self._directory.has(f"batch_id={min(batches)}/{{outcome=*,_manifest.json}}")
+        if not batches:
+            if taken := [name for name in names if _TABLE.fullmatch(name)]:
+                raise self._refusal(f"another table ({min(taken)})", "use an empty directory")
+        elif last < 0 or (found is not None and found.run != run):
+            raise self._refusal("results of another run", "use the checkpoint that wrote them, or an empty directory")
+        elif max(batches) > last:
+            raise self._refusal(
+                f"results up to batch {max(batches)}, but the checkpoint ends at batch {last}",
+                "use the checkpoint that wrote them, or move the later batches away",
+            )
+        elif found is not None and found.format != self._settings.format:
+            raise self._refusal(f"{found.format} files", f"keep sink.format {found.format}, or use an empty directory")
+        return Owner(run, self._settings.format, by_outcome)
+
+    def _refusal(self, held: str, remedy: str) -> SettingsError:
+        return SettingsError(f"the sink {self._directory} holds {held}: {remedy}")
+
+    def claim(self) -> None:
+        """Mark the directory on the first call; raises `SettingsError` if another pipeline has taken it."""
+        found = Owner.of(self._directory)
+        if self._claimed and found == self._owner:
+            return
+        self._owner, self._claimed = self._checked_owner(), True
+        if found != self._owner:
+            self._owner.mark(self._directory)
+        elif self._checkpoint is None:
+            _LOG.warning("replacing the results of the previous run in %s", self._directory)
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:
+        """Write or replace the directory of a batch."""
+        if Owner.of(self._directory) != self._owner:
+            raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
+        writer, name = results.write, f"batch_id={batch_id}"
+        if self._owner.by_outcome:
+            # A single run replaces results that no replay would bring back, so they stay until `finish`.
+            writer, name = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome"), _STAGING
+        writer = writer.options(**self._settings.options).option("partitionOverwriteMode", "static")
+        writer.save(f"{self._directory}/{name}", self._settings.format, "overwrite")
+
+    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
+        """In the layout by outcome, write the manifest and the refused subscriptions, and publish the batch."""
+        if not self._owner.by_outcome:
+            return
+        generation = {"generation": matcher.generation.number}
+        refused = f"refused/generation={matcher.generation.number}.jsonl"
+        if matcher.refused and (self._checkpoint is None or not self._directory.has(refused)):
+            rows = ({"outcome": "dead_letter", **generation, **asdict(letter)} for letter in matcher.refused)
+            self._directory.write(refused, "".join(f"{json.dumps(row)}\n" for row in rows))
+        manifest = {"batch_id": batch_id, **generation, "counts": counts}
+        self._directory.write(f"{_STAGING}/_manifest.json", json.dumps(manifest))
+        self._directory.replace(_STAGING, f"batch_id={batch_id}")
+
+
+def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
+    """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value.
+
+    A record that the producer would reject for its size, on every retry of the batch, becomes a dead letter.
+    """
+    limit = int(options.get("kafka.max.request.size", _KAFKA_REQUEST_BYTES))
+    message = f"the record exceeds {limit} bytes: raise kafka.max.request.size and the topic's max.message.bytes"
+    error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
+    ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
+    value, letter = (sf.to_json(row, {"ignoreNullFields": "true"}) for row in (sf.struct("*"), sf.struct(*ids, error)))
+    records = results.select("*", sf.coalesce("notification_id", "document_id").alias("key"), value.alias("value"))
+    size = sf.coalesce(sf.octet_length("key"), sf.lit(0)) + sf.octet_length("value")
+    fits = size <= limit - _KAFKA_OVERHEAD_BYTES
+    return records.select(
+        sf.when(fits, sf.col("key")).otherwise(ids[0]).alias("key"),
+        sf.when(fits, sf.col("value")).otherwise(letter).alias("value"),
+    )

@@ -1,0 +1,1 @@
+"""A Kafka site whose documents Spark routes."""

@@ -1,0 +1,106 @@
+"""The checkpoint folder of a site on Spark.
+
+Spark's own checkpoint outranks `startingOffsets`, and knows neither topic ids nor what workers have routed. So every
+start is a new streaming query with a checkpoint of its own, in `sardonyx-query-N`. `sardonyx-site.json` says where that
+query began. Batch numbers continue across queries, since the join state is kept by batch.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from sardonyx.errors import SettingsError
+from sardonyx.routing.kafka import SiteSettings
+from sardonyx.spark.kafka import checkpoint_id
+from sardonyx.system.durable import read_json, write_json
+
+__all__ = ["SiteCheckpoint"]
+
+_STATE = "sardonyx-site.json"
+_WRITTEN = ("here", "wanted", "population", "sardonyx-joins")
+"""The subfolders in which a site writes and deletes indexes and join state."""
+
+
+class SiteCheckpoint:
+    """Where the last query of a site stopped. Not thread-safe."""
+
+    def __init__(self, home: Path, settings: SiteSettings) -> None:
+        """Raises `SettingsError` if the folder is that of another site or stream. Writes nothing."""
+        self._home, self._site = home, settings.site
+        self._state = read_json(home / _STATE)
+        owner = self._site if self._state is None else self._state["site"]
+        if owner != self._site:
+            raise SettingsError(f"{home} is the checkpoint of the site {owner}: give {self._site} its own folder")
+        if self._state is None and not self._is_usable(settings.topic("documents")):
+            raise SettingsError(f"{home} holds the files of another stream: give the site {self._site} its own folder")
+
+    @property
+    def has_topic_ids(self) -> bool:
+        """False for a checkpoint of version 0.1, whose offsets may be those of deleted topics."""
+        return self._state is not None
+
+    def position(
+        self, topics: Mapping[str, str], committed: Mapping[str, int]
+    ) -> tuple[int, dict[str, dict[int, int]]]:
+        """The number of the next batch, and the offsets before it by source, as far as they are known.
+
+        `topics` has the topic of each source, in the query's order. `committed` is `Progress.batches`: Spark may have
+        died before recording a batch that Kafka has committed.
+        """
+        first = 0 if self._state is None else self._state["first_batch"]
+        last = max(self._last("commits"), committed.get(checkpoint_id(self._home), -1) - first)
+        logged = self._offsets(last)
+        if self._state is None:
+            is_same = [topic for source in logged for topic in source] == list(topics.values())
+            found = {name: logged[n][topic] for n, (name, topic) in enumerate(topics.items())} if is_same else {}
+        elif last < 0:
+            found = dict(self._state["sources"])
+        else:
+            sources = zip(self._state["sources"], logged, strict=False)
+            found = {name: offsets for (name, _), source in sources for offsets in source.values()}
+        offsets = {name: {int(number): offset for number, offset in its.items()} for name, its in found.items()}
+        return first + last + 1, offsets
+
+    def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Path:
+        """Record a new query with the starting offsets of its sources, and return the folder for Spark."""
+        former = self._folder()
+        number = 1 if self._state is None else self._state["query"] + 1
+        while (self._home / f"sardonyx-query-{number}").exists():
+            number += 1
+        self._state = {"site": self._site, "query": number, "first_batch": first_batch, "sources": [*starts.items()]}
+        write_json(self._home / _STATE, self._state)
+        if former != self._home:
+            shutil.rmtree(former, ignore_errors=True)
+        return self._folder()
+
+    def _is_usable(self, documents: str) -> bool:
+        """Whether a folder without our state file is unused, or was written for this site by version 0.1."""
+        logged = self._offsets(self._last("offsets"))
+        if logged and documents not in logged[0]:
+            return False
+        if all((self._home / name).is_dir() for name in ("here", "wanted")):
+            return True
+        return self._last("commits") < 0 and not any((self._home / name).exists() for name in _WRITTEN)
+
+    def _folder(self) -> Path:
+        return self._home if self._state is None else self._home / f"sardonyx-query-{self._state['query']}"
+
+    def _last(self, log: str) -> int:
+        return max((int(file.name) for file in (self._folder() / log).glob("*") if file.name.isdecimal()), default=-1)
+
+    def _offsets(self, batch: int) -> list[dict[str, Any]]:
+        """The end of a batch in Spark's offset log: a version, metadata, and `{topic: offsets}` for each source."""
+        try:
+            lines = (self._folder() / "offsets" / str(batch)).read_text(encoding="utf-8").splitlines()
+        except FileNotFoundError:
+            return []
+        sources = {}
+        for position, line in enumerate(lines[2:]):
+            prefix, brace, rest = line.partition("{")  # version 2 has the source's number first, in any order
+            number = prefix.removesuffix(":")
+            sources[int(number) if number.isdecimal() else position] = json.loads(brace + rest) if brace else {}
+        return [sources[number] for number in sorted(sources)]

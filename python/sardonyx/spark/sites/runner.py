@@ -1,0 +1,409 @@
+"""`SparkRunner`: a site whose documents Spark routes, with the same results as `sardonyx.routing.kafka.worker`.
+
+It reads and commits what the workers read and commit, in one transaction a batch. So a batch that Spark repeats after a
+crash is recognised by what was read, a lost checkpoint loses and doubles nothing, and a site can change between both.
+"""
+
+from __future__ import annotations
+
+import pickle
+import threading
+import time
+from collections import Counter
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyspark
+from py4j.protocol import Py4JError
+from pyspark.errors import PySparkException
+from pyspark.java_gateway import ensure_callback_server_started
+from pyspark.sql import DataFrame
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SettingsError
+from sardonyx.generations import clean, pin, publish_generation, unpin
+from sardonyx.model import DeadLetter, Notification
+from sardonyx.routing import Record, Router
+from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
+from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
+from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.ledger import Ledger, document_offsets
+from sardonyx.routing.kafka.outbox import Outbox, committed
+from sardonyx.routing.kafka.progress import Progress
+from sardonyx.routing.kafka.status import has_workers
+from sardonyx.routing.kafka.topics import require_topics
+from sardonyx.routing.records import notification, refusal
+from sardonyx.settings import BrokerSettings
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
+from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.kafka import checkpoint_id
+from sardonyx.spark.session import local_session
+from sardonyx.spark.sites.checkpoint import SiteCheckpoint
+from sardonyx.spark.sites.offsets import GroupOffsets
+from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
+from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
+from sardonyx.system.locations import local_path
+
+__all__ = ["SparkRunner"]
+
+AT_ONCE = 20_000
+"""Most documents of a batch and source."""
+AT_ONCE_BYTES = 256 * 1024 * 1024
+"""About so many bytes come of the documents of one transaction, at most: they pass the driver. A batch that leads to
+more takes several transactions."""
+POLL_S = 0.2
+"""How often to look whether it is to stop."""
+REFRESH_S = 60.0
+"""How often an idle site commits its offsets again, since Kafka drops those of a group without members."""
+
+_STRANGERS = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError.ILLEGAL_GENERATION, KafkaError.FENCED_INSTANCE_ID)
+"""What Kafka says if `group.instance.id` names a worker that is there."""
+
+CONNECTOR = {
+    "spark.jars.packages": f"org.apache.spark:spark-sql-kafka-0-10_2.13:{pyspark.__version__}",
+    # PySpark has them already.
+    "spark.jars.excludes": "org.apache.hadoop:hadoop-client-runtime,org.apache.hadoop:hadoop-client-api",
+    # `AT_ONCE_BYTES` bounds results. A batch that failed for their size would be repeated forever.
+    "spark.driver.maxResultSize": "0",
+    # Results are documents: larger ones than this take a way round through Spark's store of blocks.
+    "spark.task.maxDirectResultSize": "100m",
+    # Python works on documents while Spark reads the next ones, and they fit into the processor's cache.
+    "spark.sql.execution.arrow.maxRecordsPerBatch": "1000",
+}
+"""Spark's source for Kafka, which PySpark does not bring along, and how documents travel between its processes."""
+
+
+class SparkRunner:
+    """Runs a site on Spark, joins included; `run` returns when `stop` is called, or raises what cannot be mended."""
+
+    def __init__(self, settings: SiteSettings, checkpoint: Path, trigger_s: float = 1.0) -> None:
+        """`checkpoint` is a local or mounted folder, `trigger_s` the time between batches in seconds.
+
+        Raises `SettingsError` for a URI, and for the folder of another site or stream.
+        """
+        self.settings = settings
+        self.progress = Progress()
+        """What was committed, since the site exists."""
+        self._home = local_path(checkpoint, "the checkpoint of a site").absolute()
+        self._checkpoint = SiteCheckpoint(self._home, settings)
+        self._catalog = Catalog(settings)
+        self._trigger_s = trigger_s
+        self._stop = threading.Event()
+        self._spark = local_session(settings=CONNECTOR)
+        self._query: Any = None
+        broker = BrokerSettings(limits=settings.limits)
+        self._population = Broker(broker)
+        self._router = Router(settings.site, settings.sites, Broker(broker))
+        self._control = Control(settings, self._router, self._population)
+        self._indexes: dict[str, tuple[int, ShippedIndex]] = {}
+        self._joins = BatchJoins(self._home / "population", self._home, broker.joins, settings.limits)
+        self._inputs: list[Input] = []
+        self._offsets: dict[str, dict[int, int]] = {}
+        """By site and partition the next offset to route, as in `RouteTask.positions`."""
+        self._handling = threading.Lock()
+        """Held during a batch: stopping a query does not interrupt its Python callback."""
+        self._failure: SettingsError | KafkaException | None = None
+        """Why a batch failed; Spark would bury it in its query plan."""
+
+    @property
+    def lag(self) -> Mapping[str, int]:
+        """How many records wait, `here` and at each neighbour, as Spark said after its last batch."""
+        progress = None if self._query is None else self._query.lastProgress
+        sources = () if progress is None else progress["sources"]
+        names = ("here", *self.settings.neighbours)
+        return {
+            name: int(source["metrics"].get("maxOffsetsBehindLatest", 0))
+            for name, source in zip(names, sources, strict=False)
+        }
+
+    def stop(self) -> None:
+        """End after the batch in hand, or undo it."""
+        self._stop.set()
+
+    def run(self) -> None:
+        """Route documents until `stop` is called. Raises `SettingsError`, `KafkaException` and Spark's errors."""
+        require_topics(self.settings)
+        self._wait_until_alone()
+        self._reader = clients.consumer(self.settings.cluster(), self.settings.group)
+        try:
+            self._open_spark_sockets()
+            self._control.leads = True
+            self._control.start()
+            while not self._stop.is_set():
+                if (reason := self._stream()) is not None:
+                    clients.LOG.warning("%s: %s; restarting from the committed offsets", self.settings.site, reason)
+        except (Py4JError, PySparkException, OSError):
+            # Whoever stops this may stop Spark at the same time; what is not committed is routed next time.
+            if not self._stop.is_set():
+                raise
+        finally:
+            self._control.close()
+            self._reader.close()
+
+    def _open_spark_sockets(self) -> None:
+        """Py4J's callback server and PySpark's accumulator server use `select`, which needs descriptors below 1,024.
+
+        The Kafka clients of many neighbours take all of these, so Spark goes first; its first Python task connects.
+        """
+        ensure_callback_server_started(self._spark.sparkContext._gateway)  # type: ignore[no-untyped-call]
+        self._spark.range(0, 1, 1, 1).mapInArrow(lambda batches: batches, "id long").collect()
+
+    def _stream(self) -> str | None:
+        """Run one streaming query; returns the reason if another one has to follow."""
+        self._connect()
+        watches = [TopicWatch(self._catalog, self.settings.own_topics())]
+        watches += [TopicWatch(self._catalog, [one.topic], one.neighbour) for one in self._inputs[1:]]
+        first_batch, starts = self._resume()
+        folder = self._checkpoint.begin(first_batch, {one.name: offsets for one, offsets in starts.items()})
+        ended = threading.Event()
+        writer = read_stream(self._spark, self.settings, starts, AT_ONCE).writeStream
+        writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended))
+        writer = writer.option("checkpointLocation", f"file:{folder}")
+        self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
+        clients.LOG.info("%s: routing documents on Spark", self.settings.site)
+        try:
+            while not self._stop.is_set() and not self._query.awaitTermination(POLL_S):
+                self._control.check()
+                if topics := [topic for watch in watches for topic in watch.recreated()]:
+                    return f"the topic {', '.join(topics)} was deleted and re-created"
+                if not self._refresh():
+                    return self._recoverable()
+        except PySparkException:
+            if self._stop.is_set() or (reason := self._recoverable()) is None:
+                raise
+            return reason
+        finally:
+            ended.set()
+            self._query.stop()
+            with self._handling:
+                self._failure = None
+        self.stop()  # also if the owner of the session has stopped the query
+        return None
+
+    def _connect(self) -> None:
+        """Abort what a former runner left open, and load what was committed, by Spark or by workers."""
+        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"])
+        self._inputs = find_inputs(self.settings, self._catalog)
+        # Before anything else reads them, so that no change goes unnoticed.
+        topics = map(self.settings.topic, ("documents", "links"))
+        self._group = GroupOffsets(self._reader, {topic: clients.partitions(self._reader, topic) for topic in topics})
+        self._ledger = Ledger(self.settings, self._reader)
+        self.progress = self._ledger.total()
+        self._refresh_at = time.monotonic() + REFRESH_S
+
+    def _refresh(self) -> bool:
+        """Commit the offsets again if it is time and no batch is running; False if that failed."""
+        if time.monotonic() < self._refresh_at or not self._handling.acquire(blocking=False):
+            return True
+        try:
+            if self._failure is None:
+                self._commit(pa.chunked_array([], pa.binary()), [], None)
+        except KafkaException as error:
+            self._failure = error
+            return False
+        finally:
+            self._handling.release()
+        return True
+
+    def _position(self) -> tuple[int, dict[str, dict[int, int]]]:
+        topics = {one.name: one.topic for one in self._inputs}
+        return self._checkpoint.position(topics, self.progress.batches)
+
+    def _resume(self) -> tuple[int, dict[Input, dict[int, int]]]:
+        """Set where routing continues; returns the next batch number, and the offsets that Spark reads from."""
+        first_batch, checkpointed = self._position()
+
+        def start(one: Input) -> dict[int, int]:
+            if one.neighbour is None:
+                routed = document_offsets(committed(self._reader, one.topic, range(one.partitions)), one.topic_id)
+            else:
+                routed = dict(clients.positions_of(one.name, self.progress.positions))
+            read = checkpointed.get(one.name, {})
+            if self._checkpoint.has_topic_ids:  # Spark has also passed the transaction markers after the last record
+                routed |= {number: max(offset, routed.get(number, 0)) for number, offset in read.items()}
+            routed = self._offsets[one.site] = one.resume(self.settings, routed)
+            if not self._has_joins():
+                return dict(routed)
+            # Joins catch up on what workers have routed meanwhile.
+            oldest = one.resume(self.settings, {})
+            if read:  # also in partitions that were added since
+                read = dict.fromkeys(oldest, 0) | read
+            if any(read.get(number, offset) < offset for number, offset in oldest.items()):
+                clients.LOG.warning("%s: joins miss the records that were deleted since Spark last ran", one.topic)
+            return {number: max(oldest[number], min(read.get(number, end), end)) for number, end in routed.items()}
+
+        return first_batch, dict(zip(self._inputs, clients.concurrently(start, self._inputs), strict=True))
+
+    def _recoverable(self) -> str | None:
+        """Why the query failed, if a new one can go on. Raises the error of a batch that is not such a case."""
+        failure = self._failure
+        if isinstance(failure, KafkaException):
+            error = failure.args[0]
+            if not error.fatal() and error.code() not in clients.FENCED:  # two runners would fence each other forever
+                return str(error.str())
+        if failure is not None:
+            raise failure
+        _, read = self._position()
+        for before, now in zip(self._inputs, find_inputs(self.settings, self._catalog), strict=True):
+            if before.topic_id != now.topic_id:
+                return f"the topic {now.topic} was deleted and re-created"
+            oldest = now.resume(self.settings, {})
+            if any(offset < oldest[number] for number, offset in read.get(now.name, {}).items()):
+                return f"retention has overtaken Spark in {now.topic}"
+        return None
+
+    def _has_joins(self) -> bool:
+        return bool(self._control.joins) or oldest_batch(self._home) is not None
+
+    def _shipped(self, name: str, broker: Broker) -> ShippedIndex:
+        """The saved index of a broker as it is now; made anew only if something has changed."""
+        known = self._indexes.get(name)
+        if known is None or known[0] != broker.generation:
+            generation = broker.generation
+            published = publish_generation(broker, self._home / name)
+            known = self._indexes[name] = (generation, ShippedIndex(published, self.settings.limits))
+            clean(self._home / name)
+        return known[1]
+
+    def _on_batch(self, first_batch: int, ended: threading.Event, batch: DataFrame, number: int) -> None:
+        with self._handling:
+            if ended.is_set() or self._failure is not None:
+                raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
+            try:
+                self._handle(batch, first_batch + number)
+            except (SettingsError, KafkaException) as error:
+                self._failure = error
+                raise
+
+    def _confirm_inputs(self) -> None:
+        """Raise `KafkaException` unless what was just read is from the topics that the offsets belong to."""
+        asked = {one: self._catalog.request([one.topic], one.neighbour)[one.topic] for one in self._inputs}
+        for one, found in asked.items():
+            if str(found.result().topic_id) != one.topic_id:
+                raise recreated_error([one.topic])
+
+    def _handle(self, batch: DataFrame, batch_id: int) -> None:
+        """Route a batch and commit all that comes of it, unless that was done before."""
+        has_joins = self._has_joins()
+        if has_joins:
+            batch = batch.persist()
+        try:
+            is_whole = False
+            while not is_whole:
+                task = self._task()
+                routed = batch.mapInArrow(task.records, ROUTED).toArrow()["routed"]
+                self._confirm_inputs()
+                is_whole = routed.null_count == 0
+                joined = self._joined(batch, batch_id, task) if has_joins and is_whole else []
+                self._commit(routed.drop_null(), joined, batch_id if is_whole else None)
+        finally:
+            if has_joins:
+                batch.unpersist()
+
+    def _task(self) -> RouteTask:
+        return RouteTask(
+            site=self.settings.site,
+            links=self.settings.links,
+            here=self._shipped("here", self._router.broker).reference(),
+            wanted=self._shipped("wanted", self._router.wanted).reference(),
+            limits=self.settings.limits,
+            room=max(1, AT_ONCE_BYTES // sum(one.partitions for one in self._inputs)),
+            sources=dict(self._control.sources),
+            needs=dict(self._router.needs),
+            positions={site: dict(offsets) for site, offsets in self._offsets.items()},
+        )
+
+    def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask) -> list[Record]:
+        """What joins say of a batch."""
+        self._shipped("population", self._population)
+        generation = pin(self._home / "population", self._home, batch_id)
+        index = self._indexes["population"][1]
+        if index.generation != generation:  # the batch is repeated
+            index = ShippedIndex(generation, self.settings.limits)
+        documents = batch.mapInArrow(task.documents, DOCUMENT_COLUMNS)
+        columns = ("payload", "document_id", "stream", "timestamp")
+        rows = only_of_joins(self._joins.joined(documents, batch_id, index, columns)).toArrow().to_pylist()
+        needed = oldest_batch(self._home)
+        unpin(self._home, batch_id if needed is None else needed)
+        return [_record(row) for row in rows]
+
+    def _commit(self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None) -> None:
+        """Write what `RouteTask.records` has returned, and how far that is; `batch_id` if it ends the batch."""
+        if not len(routed) and not joined and time.monotonic() < self._refresh_at:
+            return
+        counts: Counter[str] = Counter()
+        read = {site: dict(offsets) for site, offsets in self._offsets.items()}
+        records: list[Record] = []
+        for row in routed:
+            made, reached = pickle.loads(row.as_buffer())  # noqa: S301  this site's own tasks made it
+            for (site, partition), (offset, number) in reached.items():
+                counts[f"from {site}"] += number
+                read[site][partition] = offset
+            records += map(Record._make, made)
+        documents, *links = self._inputs
+        positions = {}
+        for one in links:
+            stored = self.progress.positions.get(one.name, {})
+            if moved := {number: end for number, end in read[one.site].items() if end != stored.get(number, 0)}:
+                positions[one.name] = moved
+        batches = {} if batch_id is None else {checkpoint_id(self._home): batch_id}
+        staged: list[TopicPartition] = []
+
+        def places(written: Counter[str]) -> list[TopicPartition]:
+            """Of all partitions: those that have not advanced may have expired."""
+            here = read[documents.site].items()
+            steps = [Progress(positions, counts + written, batches), *[Progress()] * (self._ledger.partitions - 1)]
+            staged[:] = (TopicPartition(documents.topic, number, end, documents.topic_id) for number, end in here)
+            staged.extend(self._ledger.stage(number, step, self._outbox.snapshot) for number, step in enumerate(steps))
+            if self._group.have_changed(staged):
+                self._check_alone()
+                raise KafkaException(KafkaError(KafkaError._STATE, "the offsets of its group were changed meanwhile"))
+            return staged
+
+        try:
+            self._outbox.commit(records + joined, self._reader, places, self._check_alone)
+        except KafkaException as error:
+            if error.args[0].code() in _STRANGERS:
+                raise self._not_alone() from error
+            raise
+        self._ledger.accept()
+        self.progress = self._ledger.total()
+        self._group.accept(staged)
+        self._offsets, self._refresh_at = read, time.monotonic() + REFRESH_S
+
+    def _wait_until_alone(self) -> None:
+        """Refuse to start beside workers, before fencing their producer. Dead ones leave when their session ends."""
+        session_s = int(self.settings.cluster().get("session.timeout.ms", clients.SESSION_TIMEOUT_MS)) / 1000
+        deadline = time.monotonic() + session_s + 1
+        while has_workers(self.settings):
+            if time.monotonic() > deadline or self._stop.wait(1):
+                raise self._not_alone()
+
+    def _check_alone(self) -> None:
+        """Raise `SettingsError` if workers route the same documents.
+
+        Kafka takes positions in a transaction from those who are no members of a group, too. Workers that join after
+        this look wait for the transaction before they begin.
+        """
+        if has_workers(self.settings):
+            raise self._not_alone()
+
+    def _not_alone(self) -> SettingsError:
+        return SettingsError(
+            f"workers of {self.settings.site} are running, too, or were killed a moment ago, or Kafka does not say: "
+            "let either them or Spark route its documents"
+        )
+
+
+def _record(row: Mapping[str, Any]) -> Record:
+    """A row of `schemas.JOINED` as a record, as `Router.route` makes them."""
+    about = {name: row[name] for name in ("document_id", "subscription_id")}
+    if row["error"] is not None:
+        return refusal(DeadLetter(**row["error"], **about))
+    made = {name: row[name] for name in ("notification_id", "result")}
+    return notification(Notification(**about, **made, documents=tuple(row["document_ids"] or ())))

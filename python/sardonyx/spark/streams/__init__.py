@@ -1,0 +1,1 @@
+"""Streams that follow changing subscriptions, and their checkpoints."""

@@ -1,0 +1,147 @@
+"""Streams that follow changing subscriptions: the generation of the index is pinned to each batch."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Mapping
+
+from pyspark.sql import Column, DataFrame
+
+from sardonyx.generations import clean, pin, unpin
+from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
+from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.followed import FollowedSubscriptions
+
+__all__ = ["EachBatch", "match_each_batch"]
+
+RETAINED_BATCHES = 10
+"""Batches whose index files are kept. Spark repeats the last one only; the others are for who looks back."""
+
+_LOG = logging.getLogger("sardonyx")
+
+Write = Callable[[DataFrame, int], None]
+
+
+def match_each_batch(
+    subscriptions: str | os.PathLike[str],
+    checkpoint: str | os.PathLike[str],
+    write: Write,
+    *,
+    payload: str | Column,
+    document_id: str | Column,
+    stream: str | Column | None = None,
+    timestamp: str | Column | None = None,
+    write_joined: Write | None = None,
+    joins: JoinSettings | None = None,
+    limits: Limits | None = None,
+    dtd: str | os.PathLike[str] | None = None,
+    allow_state_loss: bool = False,
+) -> EachBatch:
+    """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
+
+    `subscriptions` is a file or folder that is read again whenever it has changed, a saved index, or a directory of
+    published generations. `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the
+    generation is noted in `checkpoint`, a local or mounted folder, so a batch that Spark repeats after a crash has the
+    same answers. Let `write` replace or skip what it wrote for the same `batch_id`; then everything is there once.
+
+    `write_joined(joined, batch_id)` gets the rows of joins, if there are any. What joins remember of the stream is kept
+    below `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. The other parameters are those of
+    `matcher` and `Matcher`.
+
+    If the subscriptions cannot be read as a whole, the former ones stay in force. The logger `sardonyx` reports that,
+    and subscriptions that are refused. Raises `SettingsError`, and in the first batch the errors of reading
+    subscriptions. That batch also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another
+    query, or lacks the pins or join state of earlier batches; `allow_state_loss` continues without those. Use the
+    function for one query at a time.
+
+        write = lambda matched, batch_id: matched.write.mode("overwrite").parquet(f"results/batch={batch_id}")
+        each = match_each_batch("subscriptions.yaml", "state", write, payload="payload", document_id="id")
+        df.writeStream.foreachBatch(each).option("checkpointLocation", "state").start()
+    """
+
+    def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
+        write(matched, batch_id)
+        if joined is not None and write_joined is not None:
+            write_joined(joined, batch_id)
+
+    columns = (payload, document_id, stream, timestamp)
+    settings = None if write_joined is None else given_joins(joins)
+    each = EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd, allow_state_loss)
+    each.checkpoint.mark_new()
+    return each
+
+
+class EachBatch:
+    """The function that `match_each_batch` returns."""
+
+    def __init__(
+        self,
+        subscriptions: str | os.PathLike[str],
+        checkpoint: str | os.PathLike[str],
+        handle: Callable[[DataFrame, DataFrame | None, int], None],
+        columns: tuple[str | Column | None, ...],
+        joins: JoinSettings | None,
+        limits: Limits,
+        dtd: str | os.PathLike[str] | None = None,
+        allow_state_loss: bool = False,
+    ) -> None:
+        """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
+
+        `columns` are payload, document id, stream and timestamp. Without `joins` these are left out, which is logged.
+        """
+        self.checkpoint = Checkpoint(checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss)
+        """Where pins and join state are kept."""
+        self._home = self.checkpoint.path
+        self._followed = FollowedSubscriptions(os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd)
+        self._home.mkdir(parents=True, exist_ok=True)
+        self._handle = handle
+        self._columns = columns
+        self._limits = limits
+        self._joins = None if joins is None else BatchJoins(self._followed.directory, self._home, joins, limits)
+        self.matcher: Matcher | None = None
+        """What matched the last batch."""
+        self.problem: str | None = None
+        """Why changed subscriptions could not be read for it."""
+
+    @property
+    def join_stats(self) -> Mapping[str, int | None]:
+        """What joins keep after the last batch, by the names in docs/joins.md, and their `watermark_us`; else empty."""
+        return {} if self._joins is None else self._joins.stats
+
+    def __call__(self, batch: DataFrame, batch_id: int) -> None:
+        """Match and join a batch, and write what came of it."""
+        self.checkpoint.enter(batch.sparkSession, batch_id)
+        _, self.problem = self._followed.refresh()
+        if self.problem is not None:
+            _LOG.warning(self.problem)
+        generation = pin(self._followed.directory, self._home, batch_id)
+        if self.matcher is None or self.matcher.generation != generation:
+            population = self._followed.population(generation)
+            for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
+                _LOG.warning(problem)
+            self.matcher = Matcher(population, self._limits)
+        payload, document_id, stream, _ = self._columns
+        has_joins = self._joins is not None and (generation.joins > 0 or oldest_batch(self._home) is not None)
+        caches = has_joins and not batch.is_cached
+        if caches:
+            batch = batch.persist()  # its source is read for joins and for the result
+        try:
+            column = self.matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
+            matched = batch.select("*", column.alias("matches"))
+            joined = None
+            if has_joins:
+                assert self._joins is not None
+                joined = only_of_joins(self._joins.joined(batch, batch_id, self.matcher.index, self._columns))
+            self._handle(matched, joined, batch_id)
+        finally:
+            if caches:
+                batch.unpersist()
+        needed = oldest_batch(self._home)
+        unpin(self._home, min(batch_id - RETAINED_BATCHES + 1, batch_id if needed is None else needed))
+        if self._followed.owned:
+            clean(self._followed.directory)

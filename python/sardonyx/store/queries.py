@@ -1,0 +1,356 @@
+"""What pages and programs ask the store: plain reads, none of which waits for a writer."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.model import Subscription, notification_id
+from sardonyx.settings import BrokerSettings
+from sardonyx.store import Store, search, tables
+from sardonyx.store.records import (
+    Attempt,
+    Cause,
+    EndpointState,
+    StoredDocument,
+    StoredLetter,
+    StoredNotification,
+    StoredSubscription,
+    Story,
+)
+
+__all__ = ["MANY", "Queries", "as_notification", "next_stream"]
+
+MANY = 10_000
+"""Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
+_TOLD = 1000
+"""Notifications in the story of one document."""
+
+_subscription, _document, _notification = tables.subscription.c, tables.document.c, tables.notification.c
+_letter, _attempt, _endpoint = tables.dead_letter.c, tables.attempt.c, tables.endpoint.c
+
+_DOCUMENT = (
+    _document.number,
+    _document.document_id,
+    _document.stream,
+    _document.timestamp,
+    _document.received_at,
+    sa.func.length(_document.payload).label("size"),
+    sa.select(sa.func.count())
+    .select_from(tables.notification)
+    .where(_notification.document == _document.number)
+    .correlate(tables.document)
+    .scalar_subquery()
+    .label("notifications"),
+)
+
+
+class Queries:
+    """Reads of one store."""
+
+    def __init__(self, store: Store, broker_settings: BrokerSettings | None = None) -> None:
+        self.store = store
+        self.broker_settings = broker_settings
+
+    def subscriptions(
+        self, search_for: str = "", *, stream: str | None = None, after: int = 0, limit: int = 50
+    ) -> list[StoredSubscription]:
+        """Subscriptions whose id or query contains a text, in the order of their numbers, behind the number `after`."""
+        asked = sa.select(tables.subscription).order_by(_subscription.number)
+        with self.store.reading() as connection:
+            if search_for:
+                numbers = search.find(connection, search_for, stream, after, limit)
+                asked = asked.where(_subscription.number.in_(numbers))
+            else:
+                asked = asked.where(_subscription.number > after).limit(limit)
+                asked = asked if stream is None else asked.where(_subscription.stream == stream)
+            return [_as_subscription(row) for row in connection.execute(asked).all()]
+
+    def all_joins(self) -> list[Subscription]:
+        """The subscriptions that are joins."""
+        asked = sa.select(tables.subscription).where(_subscription.language == "xscl")
+        with self.store.reading() as connection:
+            return [_as_subscription(row).subscription for row in connection.execute(asked)]
+
+    def subscription(self, subscription_id: str) -> StoredSubscription | None:
+        """The subscription of this id, if there is one."""
+        asked = sa.select(tables.subscription).where(_subscription.subscription_id == subscription_id)
+        with self.store.reading() as connection:
+            row = connection.execute(asked).one_or_none()
+        return None if row is None else _as_subscription(row)
+
+    def documents(
+        self,
+        *,
+        stream: str | None = None,
+        before: int | None = None,
+        after: int | None = None,
+        limit: int = 50,
+        only_matched: bool = False,
+    ) -> list[StoredDocument]:
+        """The newest documents first; `before` a number for the next page, `after` one for what is new."""
+        asked = sa.select(*_DOCUMENT).order_by(_document.number.desc()).limit(limit)
+        if stream is not None:
+            asked = asked.where(_document.stream == stream)
+        if before is not None:
+            asked = asked.where(_document.number < before)
+        if after is not None:
+            asked = asked.where(_document.number > after)
+        if only_matched:
+            asked = asked.where(sa.exists().where(_notification.document == _document.number))
+        with self.store.reading() as connection:
+            return [_as_document(row) for row in connection.execute(asked)]
+
+    def document(self, number: int) -> StoredDocument | None:
+        """A document with its payload."""
+        asked = sa.select(*_DOCUMENT, _document.payload).where(_document.number == number)
+        with self.store.reading() as connection:
+            row = connection.execute(asked).one_or_none()
+        return None if row is None else _as_document(row)
+
+    def document_number(self, stream: str | None, document_id: str) -> int | None:
+        """The number of the document that has this id in a stream."""
+        asked = sa.select(_document.number).where(
+            _document.stream == (stream or ""), _document.document_id == document_id
+        )
+        with self.store.reading() as connection:
+            number: int | None = connection.scalar(asked)
+        return number
+
+    def story(self, number: int) -> Story | None:
+        """What happened to a document, from its arrival to its delivery."""
+        document = self.document(number)
+        if document is None:
+            return None
+        told = self.notifications(document=number, limit=_TOLD)
+        places: dict[str, list[int]] = {}
+        for each in told:
+            if each.endpoint is not None:
+                places.setdefault(each.endpoint, []).append(each.number)
+        attempts: list[Attempt] = []
+        with self.store.reading() as connection:
+            for name, numbers in places.items():
+                brought = sa.select(tables.attempt).where(
+                    _attempt.endpoint == name,
+                    _attempt.last_notification >= numbers[0],
+                    _attempt.first_notification <= numbers[-1],
+                )
+                attempts += [
+                    _as_attempt(row) for row in connection.execute(brought.order_by(_attempt.number).limit(100))
+                ]
+            cursors = sa.select(_endpoint.endpoint_id, _endpoint.cursor).where(_endpoint.endpoint_id.in_(places))
+            arrived = {row.endpoint_id: row.cursor for row in connection.execute(cursors)}
+            faults = sa.select(tables.dead_letter).where(_letter.document == number).order_by(_letter.number).limit(100)
+            letters = tuple(_as_letter(row) for row in connection.execute(faults))
+        attempts.sort(key=lambda attempt: attempt.attempted_at)
+        return Story(document, tuple(told), tuple(attempts), arrived, letters)
+
+    def notifications(
+        self,
+        *,
+        subscription_id: str | None = None,
+        endpoint: str | None = None,
+        document: int | None = None,
+        after: int = 0,
+        limit: int = 100,
+        newest: bool = False,
+    ) -> list[StoredNotification]:
+        """Notifications behind a place in the log, in its order, or the `newest` first."""
+        asked = sa.select(*tables.notification.c, _document.stream)
+        asked = asked.select_from(tables.notification.outerjoin(tables.document))
+        asked = asked.where(_notification.number > after)
+        for column, value in (
+            (_notification.subscription_id, subscription_id),
+            (_notification.endpoint, endpoint),
+            (_notification.document, document),
+        ):
+            if value is not None:
+                asked = asked.where(column == value)
+        asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
+        with self.store.reading() as connection:
+            return [as_notification(row, row.stream or None) for row in connection.execute(asked)]
+
+    def endpoints(self) -> list[EndpointState]:
+        """All endpoints, by name."""
+        with self.store.reading() as connection:
+            rows = connection.execute(sa.select(tables.endpoint).order_by(_endpoint.endpoint_id)).all()
+            return [_as_endpoint(row, _waiting(connection, row.endpoint_id, row.cursor)) for row in rows]
+
+    def endpoint(self, endpoint_id: str) -> EndpointState | None:
+        """The endpoint of this name, if there is one."""
+        asked = sa.select(tables.endpoint).where(_endpoint.endpoint_id == endpoint_id)
+        with self.store.reading() as connection:
+            row = connection.execute(asked).one_or_none()
+            return None if row is None else _as_endpoint(row, _waiting(connection, endpoint_id, row.cursor))
+
+    def attempts(self, endpoint_id: str, limit: int = 50) -> list[Attempt]:
+        """The last requests to an endpoint, the newest first."""
+        asked = sa.select(tables.attempt).where(_attempt.endpoint == endpoint_id).order_by(_attempt.number.desc())
+        with self.store.reading() as connection:
+            return [_as_attempt(row) for row in connection.execute(asked.limit(limit))]
+
+    def dead_letters(
+        self, *, kind: str | None = None, before: int | None = None, limit: int = 50
+    ) -> list[StoredLetter]:
+        """The newest dead letters first; `before` a number for the next page."""
+        asked = sa.select(*_LETTER).order_by(_letter.number.desc()).limit(limit)
+        if kind is not None:
+            asked = asked.where(_letter.kind == kind)
+        if before is not None:
+            asked = asked.where(_letter.number < before)
+        with self.store.reading() as connection:
+            return [_as_letter(row) for row in connection.execute(asked)]
+
+    def dead_letter_payload(self, number: int) -> tuple[str, str | None, bytes] | None:
+        """Id, stream and bytes of a document that was refused."""
+        asked = sa.select(_letter.document_id, _letter.stream, _letter.payload).where(
+            _letter.number == number, _letter.payload.is_not(None)
+        )
+        with self.store.reading() as connection:
+            row = connection.execute(asked).one_or_none()
+        return None if row is None else (row.document_id, row.stream or None, row.payload)
+
+    def causes(self) -> list[Cause]:
+        """The newest 10,000 dead letters by their kinds, the most frequent first."""
+        newest = sa.select(_letter.number, _letter.kind).order_by(_letter.number.desc()).limit(MANY).subquery()
+        grouped = sa.select(newest.c.kind, sa.func.count(), sa.func.max(newest.c.number)).group_by(newest.c.kind)
+        with self.store.reading() as connection:
+            found = connection.execute(grouped).all()
+            asked = sa.select(*_LETTER).where(_letter.number.in_([last for _, _, last in found]))
+            letters = {row.number: _as_letter(row) for row in connection.execute(asked)}
+        causes = [Cause(kind, count, letters[last]) for kind, count, last in found]
+        return sorted(causes, key=lambda cause: -cause.count)
+
+    def ends(self) -> tuple[int, int]:
+        """The greatest number of a notification that was deleted because it was old, and the greatest of all."""
+        with self.store.reading() as connection:
+            deleted = int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+            return deleted, max(deleted, int(connection.scalar(sa.select(sa.func.max(_notification.number))) or 0))
+
+    def user_of(self, endpoint_id: str) -> str | None:
+        """A subscription that is delivered to an endpoint, if there is one."""
+        return next(iter(self.users_of(endpoint_id, 1)), None)
+
+    def users_of(self, endpoint_id: str | None, limit: int | None = None) -> list[str]:
+        """The subscriptions that are delivered to an endpoint."""
+        asked = sa.select(_subscription.subscription_id).where(_subscription.endpoint == endpoint_id).limit(limit)
+        with self.store.reading() as connection:
+            return list(connection.scalars(asked))
+
+
+def next_stream(connection: sa.Connection, after: str | None) -> str | None:
+    """The first stream of stored documents behind another one, or of all: one look into the index."""
+    asked = sa.select(sa.func.min(_document.stream))
+    found: str | None = connection.scalar(asked if after is None else asked.where(_document.stream > after))
+    return found
+
+
+_LETTER = (
+    *(column for column in tables.dead_letter.c if column.name != "payload"),
+    _letter.payload.is_not(None).label("has_payload"),
+)
+
+
+def _waiting(connection: sa.Connection, endpoint_id: str, cursor: int) -> int:
+    some = sa.select(_notification.number).where(_notification.endpoint == endpoint_id, _notification.number > cursor)
+    return int(connection.scalar(sa.select(sa.func.count()).select_from(some.limit(MANY).subquery())) or 0)
+
+
+def _as_subscription(row: Any) -> StoredSubscription:
+    namespaces = None if row.namespaces is None else json.loads(row.namespaces)
+    subscription = Subscription(
+        row.subscription_id, row.query, row.language, namespaces, row.stream, row.ignore_namespaces, row.notify_empty
+    )
+    return StoredSubscription(
+        row.number,
+        subscription,
+        row.endpoint,
+        row.area,
+        row.delay_seconds,
+        row.expect_every_seconds,
+        row.changed_at,
+        row.match_count,
+        row.last_matched_at,
+        row.silence_told_at,
+    )
+
+
+def _as_document(row: Any) -> StoredDocument:
+    return StoredDocument(
+        row.number,
+        row.document_id,
+        row.stream or None,
+        row.timestamp,
+        row.received_at,
+        row.size,
+        row.notifications,
+        getattr(row, "payload", None),
+    )
+
+
+def as_notification(row: Any, stream: str | None, payload: bytes | None = None) -> StoredNotification:
+    """A row of `notification` as a record."""
+    # PostgreSQL makes notifications without this name.
+    name = row.notification_id or notification_id(row.document_id, row.subscription_id)
+    if stream is not None:
+        # Documents of two streams may have the same id; whoever drops what came twice must get both.
+        name = notification_id(stream, name)
+    return StoredNotification(
+        row.number,
+        name,
+        row.document,
+        row.document_id,
+        stream,
+        row.subscription_id,
+        row.endpoint,
+        row.result,
+        row.notified_at,
+        payload,
+    )
+
+
+def _as_attempt(row: Any) -> Attempt:
+    return Attempt(
+        row.endpoint,
+        row.first_notification,
+        row.last_notification,
+        row.attempted_at,
+        row.duration_ms,
+        row.status,
+        row.answer,
+    )
+
+
+def _as_endpoint(row: Any, waiting: int) -> EndpointState:
+    return EndpointState(
+        row.endpoint_id,
+        row.url,
+        row.secret,
+        row.owner,
+        row.cursor,
+        waiting,
+        row.attempts,
+        row.failing_since,
+        row.due_at,
+        row.paused_at,
+        row.paused_reason,
+    )
+
+
+def _as_letter(row: Any) -> StoredLetter:
+    has_payload = row.has_payload if "has_payload" in row._fields else row.payload is not None
+    return StoredLetter(
+        row.number,
+        row.kind,
+        row.message,
+        row.document_id,
+        row.stream or None,
+        row.subscription_id,
+        row.endpoint,
+        row.line,
+        row.column,
+        row.refused_at,
+        bool(has_payload),
+    )

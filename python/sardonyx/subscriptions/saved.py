@@ -1,0 +1,58 @@
+"""Tells a saved index from the other sources of subscriptions."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from itertools import chain
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+
+from sardonyx.errors import IndexFormatError, SubscriptionFileError
+from sardonyx.subscriptions.readers import reader_for
+from sardonyx.subscriptions.sources import KNOWN, read
+from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, from_table
+
+__all__ = ["is_index", "require_index", "split_sources"]
+
+_INDEX_START = b"SDXINDEX"
+
+
+def is_index(path: str | os.PathLike[str]) -> bool:
+    """Whether a path is taken for a saved index: a file with no suffix of a subscription format."""
+    return not os.path.isdir(path) and reader_for(Path(path)) is None
+
+
+def require_index(path: str | os.PathLike[str]) -> None:
+    """Raise `IndexFormatError`, listing the known formats, for a readable file that is not a saved index."""
+    try:
+        with open(path, "rb") as file:
+            is_foreign = file.read(len(_INDEX_START)) != _INDEX_START
+    except OSError:
+        is_foreign = False  # loading says why it cannot be read
+    if is_foreign:
+        raise IndexFormatError(
+            f"{os.fspath(path)}: neither a saved index, which starts with {_INDEX_START.decode()}, nor a file of "
+            f"subscriptions, whose name ends in one of {KNOWN}"
+        )
+
+
+def split_sources(sources: Any, defaults: Defaults | None) -> tuple[Any, Iterable[SubscriptionBatch]]:
+    """The path of the saved index, if any, and lazy batches of the rest. Raises `SubscriptionFileError` for two."""
+    every = [sources] if isinstance(sources, str | os.PathLike) else list(sources)
+    indexes: list[Any] = []
+    others: list[Any] = []
+    for source in every:
+        is_saved = isinstance(source, str | os.PathLike) and is_index(source)
+        (indexes if is_saved else others).append(source)
+    if len(indexes) > 1:
+        raise SubscriptionFileError(f"{indexes[1]}: only one saved index can be opened at a time")
+    return next(iter(indexes), None), chain.from_iterable(_batches(source, defaults) for source in others)
+
+
+def _batches(source: Any, defaults: Defaults | None) -> Iterable[SubscriptionBatch]:
+    if isinstance(source, str | os.PathLike):
+        return read(source, defaults)
+    return [from_table(pa.table(source), defaults)]

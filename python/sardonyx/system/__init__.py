@@ -1,0 +1,1 @@
+"""The operating system: atomic files, folders, paths and URIs, environment variables, shutdown."""

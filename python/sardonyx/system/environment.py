@@ -1,0 +1,40 @@
+"""Settings from environment variables: `SARDONYX_THREADS`, `SARDONYX_LIMITS__DEPTH`."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from pydantic import BaseModel
+from pydantic_settings import BaseSettings
+from pydantic_settings import SettingsError as UnreadableError
+
+from sardonyx.errors import SettingsError
+
+__all__ = ["read"]
+
+
+S = TypeVar("S", bound=BaseModel)
+
+
+def read(model: type[S], prefix: str, given: Mapping[str, Any]) -> S:
+    """The settings that variables and `given` values make together; these outrank variables."""
+
+    class Environment(model, BaseSettings, frozen=True, env_prefix=prefix, env_nested_delimiter="__"):  # type: ignore[misc,valid-type]
+        pass
+
+    try:
+        found = Environment(**given)
+    except UnreadableError as error:
+        raise SettingsError(f"environment variables {prefix}...: {error}") from None
+    names = sorted(name for name in os.environ if name.upper().startswith(prefix))
+    unknown = [name for name in names if name[len(prefix) :].partition("__")[0].lower() not in model.model_fields]
+    log = logging.getLogger("sardonyx")
+    if known := [name for name in names if name not in unknown]:
+        log.info("settings are read from the environment: %s", ", ".join(known))
+    if unknown:
+        settings = ", ".join(model.model_fields)
+        log.warning("environment variables that are no settings: %s; settings are %s", ", ".join(unknown), settings)
+    return model(**{name: getattr(found, name) for name in found.model_fields_set})
