@@ -1,0 +1,108 @@
+"""The character encoding of XML that arrives over HTTP (RFC 7303): byte order mark, then header, then declaration."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from contextlib import suppress
+from email.message import Message
+
+__all__ = ["apply_charset", "codec_of", "header_codec", "own_codec", "to_utf8"]
+
+_MARKS = {
+    codecs.BOM_UTF32_LE: "utf-32",
+    codecs.BOM_UTF32_BE: "utf-32",
+    codecs.BOM_UTF8: "utf-8",
+    codecs.BOM_UTF16_LE: "utf-16",
+    codecs.BOM_UTF16_BE: "utf-16",
+}
+_WIDE_STARTS = {b"<\0\0\0": "utf-32-le", b"\0\0\0<": "utf-32-be", b"<\0": "utf-16-le", b"\0<": "utf-16-be"}
+_ALIASES = {"windows-874": "cp874", "windows-31j": "cp932", "windows-949": "cp949", "iso-8859-8-i": "iso8859-8"}
+_SUPERSETS = {
+    "gb2312": "gb18030",
+    "gbk": "gb18030",
+    "euc_kr": "cp949",
+    "shift_jis": "cp932",
+    "big5": "cp950",
+    "iso8859-9": "cp1254",
+    "iso8859-11": "cp874",
+    "tis-620": "cp874",
+}
+"""Publishers name the standard and write its vendor extension."""
+_NOT_CHARSETS = {"charmap", "idna", "punycode", "raw-unicode-escape", "unicode-escape", "utf-7"}
+_DECLARATION = re.compile(r"""(<\?xml\s[^<>]{0,100}?)\s?encoding\s*=\s*["']([^"'<>]*)["']""")
+_HEAD_BYTES = 4096
+
+
+def codec_of(label: str) -> str | None:
+    """The Python codec for a charset label; None if there is none.
+
+    >>> codec_of("GB2312"), codec_of("x-sjis"), codec_of("zlib")
+    ('gb18030', 'cp932', None)
+    """
+    label = label.strip().lower().removeprefix("x-")
+    try:
+        name = codecs.lookup(_ALIASES.get(label, label)).name
+        "<".encode(name)  # refuses codecs that are not text encodings
+    except (LookupError, ValueError):
+        return None
+    return None if name in _NOT_CHARSETS else _SUPERSETS.get(name, name)
+
+
+def header_codec(content_type: str | None) -> str | None:
+    """The codec for the `charset` parameter of a `Content-Type`; None if it is absent or unknown."""
+    if not content_type or "charset" not in content_type.lower():
+        return None
+    header = Message()
+    header["Content-Type"] = content_type[:_HEAD_BYTES]
+    return codec_of(header.get_content_charset(""))
+
+
+def own_codec(payload: bytes, *, after_junk: bool = False) -> str | None:
+    """The codec that a document's first bytes or declaration name: UTF-8 by default, None for an unknown label.
+
+    With `after_junk` the declaration need not come first.
+    """
+    for start, codec in (_MARKS | _WIDE_STARTS).items():
+        if payload.startswith(start):
+            return codec
+    head = payload[:_HEAD_BYTES].decode("latin-1")
+    declared = _DECLARATION.search(head) if after_junk else _DECLARATION.match(head)
+    return codec_of(declared[2]) if declared else "utf-8"
+
+
+def to_utf8(text: str) -> bytes:
+    """Encode a decoded document, without the encoding that it declared."""
+    text = text.removeprefix("\ufeff")
+    if declared := _DECLARATION.match(text):
+        text = declared[1] + text[declared.end() :]
+    return text.encode("utf-8", "surrogatepass")
+
+
+def apply_charset(payload: bytes, content_type: str | None) -> bytes:
+    """A document that reads correctly without its `Content-Type`: the same bytes if they do, or else UTF-8.
+
+    The header is ignored if its charset is unknown or does not fit the bytes. ISO-8859-1, which HTTP software adds by
+    default, counts only if the document's own encoding does not fit. Raises nothing; thread-safe.
+
+    >>> apply_charset("<a>Köln</a>".encode("cp850"), "text/xml; charset=IBM850").decode()
+    '<a>Köln</a>'
+    >>> apply_charset("<a>Köln</a>".encode(), "text/xml; charset=ISO-8859-1").decode()
+    '<a>Köln</a>'
+    """
+    codec = header_codec(content_type)
+    if codec is None or payload.startswith(tuple(_MARKS)):
+        return payload
+    own = own_codec(payload)
+    if (codec == own and not payload.startswith(tuple(_WIDE_STARTS))) or (text := _decoded(payload, codec)) is None:
+        return payload
+    own_text = None if codec == own else _decoded(payload, own)
+    return payload if own_text == text or (own_text is not None and codec == "iso8859-1") else to_utf8(text)
+
+
+def _decoded(payload: bytes, codec: str | None) -> str | None:
+    """None unless the bytes are valid and look like markup: almost anything decodes as UTF-16 or ISO-8859-1."""
+    with suppress(UnicodeError):
+        if codec is not None and "<" in (text := payload.decode(codec)) and "\0" not in text[:8]:
+            return text
+    return None
