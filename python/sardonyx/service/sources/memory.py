@@ -6,10 +6,8 @@ from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
-import sqlalchemy as sa
-
 from sardonyx.service.service import Service
-from sardonyx.store import tables
+from sardonyx.store import sources
 
 __all__ = ["Memory"]
 
@@ -20,7 +18,6 @@ _KEPT = timedelta(days=7)
 _MOST_GONE = 10_000
 _GONE = " gone "
 """Stands in the store between the mark of such an item and the time since when it is gone, in seconds."""
-_source, _item = tables.source.c, tables.source_item.c
 
 
 class Memory:
@@ -34,21 +31,15 @@ class Memory:
         self.source_id = source_id
         self.stream = stream
         self._service = service
-        self._is_row = (_source.source_id == source_id) & (_source.stream == stream)
-        self._own_items = (_item.source_id == source_id) & (_item.stream == stream)
-        with service.store.writing() as connection:
-            row = connection.execute(sa.select(tables.source).where(self._is_row)).one_or_none()
-            if row is None:
-                connection.execute(sa.insert(tables.source).values(source_id=source_id, stream=stream))
-            items = connection.execute(sa.select(_item.item, _item.mark).where(self._own_items))
-            marks = {row.item: row.mark.partition(_GONE) for row in items}
+        row, stored = sources.load(service.store, source_id, stream)
+        marks = {item: mark.partition(_GONE) for item, mark in stored.items()}
         self.items: dict[str, str] = {item: mark for item, (mark, _, _) in marks.items()}
         self._gone: dict[str, int] = {item: int(since) for item, (_, _, since) in marks.items() if since}
-        self.etag: str | None = None if row is None else row.etag
-        self.last_modified: str | None = None if row is None else row.last_modified
-        self.failures: int = 0 if row is None else row.failures
-        self.due_at: datetime | None = None if row is None else row.due_at
-        self.checked_at: datetime | None = None if row is None else row.checked_at
+        self.etag: str | None = row.etag
+        self.last_modified: str | None = row.last_modified
+        self.failures: int = row.failures
+        self.due_at: datetime | None = row.due_at
+        self.checked_at: datetime | None = row.checked_at
         self._written_at: datetime | None = None
 
     @property
@@ -80,16 +71,7 @@ class Memory:
         }
         if error is None:
             values["succeeded_at"] = now
-        own = {"source_id": self.source_id, "stream": self.stream}
-        with self._service.store.writing() as connection:
-            connection.execute(sa.update(tables.source).where(self._is_row).values(values))
-            removed = [{"removed": item} for item in (*forgotten, *changed)]
-            if removed:
-                statement = sa.delete(tables.source_item).where(self._own_items, _item.item == sa.bindparam("removed"))
-                connection.execute(statement, removed)
-            if changed:
-                rows = [{**own, "item": item, "mark": mark} for item, mark in changed.items()]
-                connection.execute(sa.insert(tables.source_item), rows)
+        sources.save(self._service.store, self.source_id, self.stream, values, changed, forgotten)
         self.items = {**{item: self.items[item] for item in gone}, **items}
         self._gone = gone
         self._written_at = now
