@@ -12,7 +12,7 @@ from sardonyx.profiles import Facts
 from sardonyx.service.service import Service
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 
-__all__ = ["document_of", "fingerprint", "last_number", "publish"]
+__all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish"]
 
 _AT_A_TIME = 100
 
@@ -32,6 +32,17 @@ def document_of(payload: bytes | str, facts: Facts | None, name: str, stream: st
     if len(given.encode("utf-8", "replace")) > LONGEST_NAME - 20:
         given = fingerprint(given)
     return Document(given, payload, stream, None if facts is None else facts.timestamp)
+
+
+def documents_of(service: Service, stream: str, payload: bytes | str, name: str) -> list[Document]:
+    """The documents that a payload holds for a stream; `name` is the fallback id. Raises `DocumentError`."""
+    profile = service.profile(stream)
+    return [document_of(payload, None if profile is None else profile.facts(payload), name, stream)]
+
+
+def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> list[Document]:
+    """The documents that a feed entry carries inline. Raises `DocumentError`."""
+    return [each for each in documents_of(service, stream, entry, name) if each.payload is not entry]
 
 
 async def publish(
