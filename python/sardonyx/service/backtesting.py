@@ -8,8 +8,6 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import date
 
-import sqlalchemy as sa
-
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
 from sardonyx.explanation import Explanation, Part
@@ -17,7 +15,6 @@ from sardonyx.model import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.areas.geometry import read_area, swapped
 from sardonyx.service.areas.selection import Areas, document_area, select
-from sardonyx.store import tables
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest
 
@@ -54,7 +51,8 @@ def backtest(queries: Queries, draft: Subscription, documents: int, select: Sele
     before: int | None = None
     since = None
     while tried < documents:
-        rows = _payloads(queries, draft.stream, before, min(_AT_A_TIME, documents - tried))
+        listed = queries.documents(stream=draft.stream, before=before, limit=min(_AT_A_TIME, documents - tried))
+        rows = [row for each in listed if (row := queries.document(each.number))]
         if not rows:
             break
         given = [Document(str(row.number), row.payload, row.stream or None) for row in rows]
@@ -69,17 +67,6 @@ def backtest(queries: Queries, draft: Subscription, documents: int, select: Sele
         before, since = rows[-1].number, rows[-1].received_at
     shown = [document for number in matched[:_SHOWN] if (document := queries.document(number)) is not None]
     return Backtest(tried, len(matched), tuple(shown), per_day, since)
-
-
-def _payloads(queries: Queries, stream: str | None, before: int | None, limit: int) -> list[sa.Row[tuple[object, ...]]]:
-    known = tables.document.c
-    asked = sa.select(known.number, known.payload, known.stream, known.received_at).order_by(known.number.desc())
-    if stream is not None:
-        asked = asked.where(known.stream == stream)
-    if before is not None:
-        asked = asked.where(known.number < before)
-    with queries.store.reading() as connection:
-        return list(connection.execute(asked.limit(limit)))
 
 
 def with_area(

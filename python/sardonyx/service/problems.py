@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import errno
 import logging
-import sqlite3
 from typing import Any
 
-import sqlalchemy as sa
 from fastapi import FastAPI, Request, Response
 from fastapi.exceptions import RequestValidationError
 from pydantic import BaseModel, ConfigDict, Field
@@ -18,6 +16,7 @@ from starlette.requests import ClientDisconnect
 from sardonyx.errors import DocumentError, SardonyxError, SettingsError, SubscriptionError, SubscriptionFileError
 from sardonyx.model import DeadLetter
 from sardonyx.service.publishing import BusyError
+from sardonyx.store.failures import DATABASE_ERRORS, failure_of
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
 
@@ -39,9 +38,6 @@ _TITLES = {
     503: "The service is not ready",
     507: "The disk is full",
 }
-
-_DISK_FULL = "53100"
-"""What PostgreSQL calls a disk that is full."""
 
 
 class ProblemDetails(BaseModel):
@@ -114,41 +110,21 @@ def problem_of(error: Exception) -> Problem:
             known = (DocumentError, SubscriptionError, SettingsError, SubscriptionFileError)
             status = 404 if error.kind == "unknown_subscription" else 422 if isinstance(error, known) else 500
             return Problem(status, error.kind, error.message, line=error.line, column=error.column)
-    if _is_full(error):
+    failure = failure_of(error)
+    if failure == "disk_full" or (isinstance(error, OSError) and error.errno == errno.ENOSPC):
         return Problem(507, "disk_full", "nothing can be stored; delivery goes on", {"Retry-After": "60"})
-    if getattr(getattr(error, "orig", None), "sqlite_errorname", "").startswith("SQLITE_IOERR"):
+    if failure == "io_error":
         _log.error("the disk does not take what is written to the store", exc_info=error)
         said = "the disk does not take what is written: it is full or damaged, or a limit for files is reached"
         return Problem(507, "disk_refuses", said, {"Retry-After": "60"})
     if isinstance(error, OSError) and error.errno == errno.ESTALE:
         return Problem(503, "store_moved", str(error.strerror))
-    if _is_away(error):
+    if failure == "unavailable":
         said = "the database does not answer; ask again, and what was stored already is not stored twice"
         return Problem(503, "store_away", said, {"Retry-After": "1"})
     if not isinstance(error, ClientDisconnect):
         _log.error("a request failed", exc_info=error)
     return Problem(500, "internal", "the log of the service says more")
-
-
-def _is_full(error: BaseException) -> bool:
-    cause = error.orig if isinstance(error, sa.exc.DBAPIError) else error
-    if isinstance(cause, sqlite3.Error):
-        return getattr(cause, "sqlite_errorname", "") == "SQLITE_FULL"
-    # Loading the driver of PostgreSQL takes a while, and SQLite does without.
-    is_full = getattr(cause, "sqlstate", None) == _DISK_FULL
-    return is_full or (isinstance(cause, OSError) and cause.errno == errno.ENOSPC)
-
-
-def _is_away(error: BaseException) -> bool:
-    """Whether the database is restarted, busy for long, or cannot be reached."""
-    if isinstance(error, sa.exc.TimeoutError):
-        return True
-    if not isinstance(error, sa.exc.DBAPIError):
-        return False
-    import psycopg  # which takes a while to load, and SQLite does without
-
-    is_busy = getattr(error.orig, "sqlite_errorname", "").startswith("SQLITE_BUSY")
-    return is_busy or error.connection_invalidated or isinstance(error.orig, psycopg.OperationalError)
 
 
 def add_handlers(app: FastAPI) -> None:
@@ -157,15 +133,6 @@ def add_handlers(app: FastAPI) -> None:
     async def answer(_request: Request, error: Exception) -> Response:
         return problem_of(error).response()
 
-    for kind in (
-        HTTPException,
-        RequestValidationError,
-        BusyError,
-        SardonyxError,
-        sa.exc.DBAPIError,
-        sa.exc.TimeoutError,
-        ClientDisconnect,
-        OSError,
-        Exception,
-    ):
+    expected = (HTTPException, RequestValidationError, BusyError, SardonyxError, ClientDisconnect, OSError)
+    for kind in (*expected, *DATABASE_ERRORS, Exception):
         app.add_exception_handler(kind, answer)

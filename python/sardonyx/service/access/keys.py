@@ -8,16 +8,14 @@ import re
 import secrets
 import threading
 from collections.abc import Iterable
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
-
-import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.store import Store, tables
+from sardonyx.store import Store, keys
+from sardonyx.store.keys import Key
 from sardonyx.system import durable
 
 __all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
@@ -31,7 +29,6 @@ SCOPES = {
 """What keys may allow."""
 
 _SESSION = timedelta(days=30)
-_known = tables.api_key.c
 
 
 def needed(method: str, path: str) -> str | None:
@@ -49,28 +46,6 @@ def needed(method: str, path: str) -> str | None:
     if path.startswith(("/v1/streams/", "/v1/dead-letters")):
         return "publish"
     return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints")) else "admin"
-
-
-@dataclass(frozen=True, slots=True)
-class Key:
-    """A key as it is stored: what it was is not."""
-
-    number: int
-    """Its number."""
-    name: str
-    """What it is for."""
-    scopes: frozenset[str]
-    """What it allows."""
-    made_at: datetime
-    """When it was made."""
-    expires_at: datetime | None
-    """When it ends."""
-    subscription_id: str | None = None
-    """The only subscription whose feed it reads; then it allows nothing else."""
-
-    def allows(self, scope: str) -> bool:
-        """Whether it allows something."""
-        return scope in self.scopes or "admin" in self.scopes
 
 
 def read_key_file(path: Path) -> str:
@@ -102,32 +77,19 @@ class Keys:
         self._changing = threading.Lock()
         # Of two processes that start in a new folder, both must know the key that stays in the file.
         with durable.file_lock(settings.data / ".key.lock"):
-            self._prepare()
-
-    def _prepare(self) -> None:
-        """Read the keys, and see that the file has one."""
-        self._load()
-        if self.find(read_key_file(self._file)) is None:
-            durable.write_bytes(self._file, b"")
-            self._file.chmod(0o600)
-            self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
+            self._load()
+            if self.find(read_key_file(self._file)) is None:
+                durable.write_bytes(self._file, b"")
+                self._file.chmod(0o600)
+                self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
 
     def _load(self) -> None:
-        with self._changing, self._store.reading() as connection:
-            rows = connection.execute(sa.select(tables.api_key)).all()
-            self._keys = {
-                row.hash: Key(
-                    row.number, row.name, frozenset(row.scopes.split()), row.made_at,
-                    row.expires_at, row.subscription_id,
-                )
-                for row in rows
-            }  # fmt: skip
+        with self._changing:
+            self._keys = keys.valid(self._store, self._clock.now())
 
-    def all(self) -> list[Key]:
-        """The keys that are valid, the oldest first."""
-        now = self._clock.now()
-        found = [key for key in self._keys.values() if key.expires_at is None or key.expires_at > now]
-        return sorted(found, key=lambda key: key.number)
+    def all(self, after: int = 0, limit: int | None = None) -> list[Key]:
+        """The valid keys, oldest first, starting after the number `after`."""
+        return list(keys.valid(self._store, self._clock.now(), after, limit).values())
 
     def find(self, secret: str) -> Key | None:
         """The key of this secret, if it is valid."""
@@ -146,23 +108,15 @@ class Keys:
         if not wanted or not set(wanted) <= SCOPES.keys():
             raise SettingsError(f"scopes are {', '.join(wanted) or 'none'}; they must be some of {', '.join(SCOPES)}")
         secret = "sx_" + secrets.token_urlsafe(32)
-        row = {
-            "name": name,
-            "hash": _hash(secret),
-            "scopes": " ".join(wanted),
-            "expires_at": expires_at,
-            "subscription_id": subscription_id,
-        }
-        with self._store.writing() as connection:
-            connection.execute(sa.delete(tables.api_key).where(_known.expires_at < self._clock.now()))
-            connection.execute(sa.insert(tables.api_key).values(row))
+        row = {"name": name, "scopes": " ".join(wanted), "expires_at": expires_at, "subscription_id": subscription_id}
+        keys.delete_expired(self._store, self._clock.now())
+        keys.insert(self._store, hash=_hash(secret), **row)
         self._load()
         return secret
 
     def remove(self, number: int) -> bool:
         """Make a key invalid; False if there is none of this number."""
-        with self._store.writing() as connection:
-            found = connection.execute(sa.delete(tables.api_key).where(_known.number == number)).rowcount
+        found = keys.delete(self._store, number)
         self._load()
         return bool(found)
 

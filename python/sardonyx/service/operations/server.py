@@ -11,13 +11,13 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-import sqlalchemy as sa
 import uvicorn
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.app import create_app
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.store.failures import DATABASE_ERRORS
 from sardonyx.system.shutdown import end_within
 
 __all__ = ["Server", "run"]
@@ -116,8 +116,8 @@ def run(settings: ServiceSettings, on_start: Callable[[str, str], None]) -> None
     with socket.create_server((settings.host, settings.port), family=family) as listening:
         try:
             service = Service(settings)
-        except sa.exc.DBAPIError as error:
-            raise SettingsError(f"the store cannot be opened: {error.orig}") from error
+        except DATABASE_ERRORS as error:
+            raise SettingsError(f"the store cannot be opened: {getattr(error, 'orig', error)}") from error
         service.claim()
 
         def started(address: str) -> None:

@@ -1,0 +1,27 @@
+"""Classifies the errors of both database drivers."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from sqlalchemy import exc
+
+DATABASE_ERRORS = (exc.DBAPIError, exc.TimeoutError)
+
+
+def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "unavailable"] | None:
+    """Why a database operation failed; None for any other error. Unavailable: restarting, locked or unreachable."""
+    if isinstance(error, exc.TimeoutError):
+        return "unavailable"
+    cause = getattr(error, "orig", error)
+    code = getattr(cause, "sqlite_errorname", None) or getattr(cause, "sqlstate", None) or ""
+    if code in ("SQLITE_FULL", "53100"):
+        return "disk_full"
+    if code.startswith("SQLITE_IOERR"):
+        return "io_error"
+    if not isinstance(error, exc.DBAPIError):
+        return None
+    import psycopg  # slow to import, and SQLite does not need it
+
+    is_lost = error.connection_invalidated or isinstance(cause, psycopg.OperationalError)
+    return "unavailable" if is_lost or code.startswith("SQLITE_BUSY") else None
