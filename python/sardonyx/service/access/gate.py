@@ -104,7 +104,8 @@ class Gate:
             raise Problem(403, "scope", f"the key allows {', '.join(sorted(key.scopes))}; this needs {wanted}")
         if key.subscription_id is not None and not _is_feed(scope, key.subscription_id):
             raise Problem(403, "scope", f"the key reads the feed of {key.subscription_id!r}, and nothing else")
-        scope.setdefault("state", {})["key"] = key
+        # Open streams call `is_authorized` to notice that their key was revoked or has expired.
+        scope.setdefault("state", {}).update(key=key, is_authorized=lambda: self._service.keys.find(secret) is not None)
 
     def _most(self, method: str, path: str) -> int:
         if path.startswith("/v1/streams/"):

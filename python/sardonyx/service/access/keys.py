@@ -66,26 +66,37 @@ def read_key_file(path: Path) -> str:
 
 
 class Keys:
-    """The keys of a store."""
+    """The keys of a store, cached in memory. Thread-safe; a change takes amortised constant time."""
 
     def __init__(self, store: Store, settings: ServiceSettings, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._file = settings.data / "key"
         self._keys: dict[str, Key] = {}
+        self._feed_keys: dict[str, set[int]] = {}
+        self._until_purge = 0
         self._codes: set[str] = set()
         self._changing = threading.Lock()
         # Of two processes that start in a new folder, both must know the key that stays in the file.
         with durable.file_lock(settings.data / ".key.lock"):
-            self._load()
+            for digest, key in keys.valid(store, clock.now()).items():
+                self._cache(digest, key)
             if self.find(read_key_file(self._file)) is None:
                 durable.write_bytes(self._file, b"")
                 self._file.chmod(0o600)
                 self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
 
-    def _load(self) -> None:
-        with self._changing:
-            self._keys = keys.valid(self._store, self._clock.now())
+    def _cache(self, digest: str, key: Key) -> None:
+        self._keys[digest] = key
+        if key.subscription_id is not None:
+            self._feed_keys.setdefault(key.subscription_id, set()).add(key.number)
+
+    def _evict(self, digest: str) -> None:
+        key = self._keys.pop(digest, None)
+        if key is not None and key.subscription_id is not None:
+            self._feed_keys[key.subscription_id].remove(key.number)
+            if not self._feed_keys[key.subscription_id]:
+                del self._feed_keys[key.subscription_id]
 
     def all(self, after: int = 0, limit: int | None = None) -> list[Key]:
         """The valid keys, oldest first, starting after the number `after`."""
@@ -109,22 +120,30 @@ class Keys:
             raise SettingsError(f"scopes are {', '.join(wanted) or 'none'}; they must be some of {', '.join(SCOPES)}")
         secret = "sx_" + secrets.token_urlsafe(32)
         row = {"name": name, "scopes": " ".join(wanted), "expires_at": expires_at, "subscription_id": subscription_id}
-        keys.delete_expired(self._store, self._clock.now())
-        keys.insert(self._store, hash=_hash(secret), **row)
-        self._load()
+        with self._changing:
+            # A purge scans all n keys, so it runs once in n insertions.
+            self._until_purge -= 1
+            if self._until_purge < 0:
+                for digest in keys.delete_expired(self._store, self._clock.now()):
+                    self._evict(digest)
+                self._until_purge = len(self._keys)
+            self._cache(_hash(secret), keys.insert(self._store, hash=_hash(secret), **row))
         return secret
 
     def remove(self, number: int) -> bool:
         """Make a key invalid; False if there is none of this number."""
-        found = keys.delete(self._store, number)
-        self._load()
-        return bool(found)
+        with self._changing:
+            digest = keys.delete(self._store, number)
+            if digest is not None:
+                self._evict(digest)
+        return digest is not None
 
     def forget(self, subscription_id: str) -> None:
         """Make the keys of a subscription's feed invalid."""
-        for key in self.all():
-            if key.subscription_id == subscription_id:
-                self.remove(key.number)
+        with self._changing:
+            numbers = list(self._feed_keys.get(subscription_id, ()))
+        for number in numbers:
+            self.remove(number)
 
     def sign_in_code(self) -> str:
         """A code with which a browser can sign in once."""

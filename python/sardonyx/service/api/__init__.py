@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.routing import BaseRoute
 
-from sardonyx.service.api import documents, endpoints, notifications, operations, subscriptions, trials
+from sardonyx.service.api import documents, endpoints, keys, notifications, operations, subscriptions, trials
 from sardonyx.service.service import Service
 
 __all__ = ["routes"]
@@ -12,5 +12,5 @@ __all__ = ["routes"]
 
 def routes(service: Service) -> list[BaseRoute]:
     """All routes of the API."""
-    parts = (documents, subscriptions, trials, notifications, endpoints, operations)
+    parts = (documents, subscriptions, trials, notifications, endpoints, keys, operations)
     return [route for part in parts for route in part.router(service).routes]

@@ -5,18 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Path, Response
+from fastapi import APIRouter, Path
 from fastapi.concurrency import run_in_threadpool
 
-from sardonyx.service.access.keys import Key
 from sardonyx.service.api.models import (
     AttemptState,
     EndpointFields,
     EndpointState,
-    KeyFields,
-    KeyState,
-    NewKey,
-    Number,
     Place,
     RemovedState,
 )
@@ -108,30 +103,4 @@ def router(service: Service) -> APIRouter:
         known(endpoint_id)
         return service.attempts(endpoint_id)
 
-    @routes.get("/keys", response_model=list[KeyState], responses=documented(), tags=["keys"])
-    def keys() -> Any:
-        """The keys that are valid; what they are nobody knows."""
-        return [_state(key) for key in service.keys.all()]
-
-    @routes.post("/keys", status_code=201, response_model=NewKey, responses=documented(), tags=["keys"])
-    def make_key(fields: KeyFields) -> Any:
-        """Make a key."""
-        return {"key": service.keys.make(fields.name, fields.scopes, fields.expires_at)}
-
-    @routes.delete("/keys/{number}", status_code=204, response_class=Response, responses=documented(404), tags=["keys"])
-    def remove_key(number: Number) -> None:
-        """Make a key invalid."""
-        if not service.keys.remove(number):
-            raise Problem(404, "unknown_key", f"there is no key {number}")
-
     return routes
-
-
-def _state(key: Key) -> dict[str, Any]:
-    return {
-        "number": key.number,
-        "name": key.name,
-        "scopes": sorted(key.scopes),
-        "made_at": key.made_at,
-        "expires_at": key.expires_at,
-    }
