@@ -20,12 +20,15 @@ from pydantic import BeforeValidator, Field
 from sardonyx.broker import Broker
 from sardonyx.errors import LimitError, SettingsError
 from sardonyx.model import MatchedNode, in_utc
+from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 
 __all__ = ["Entry", "Example", "Facts", "Profile"]
 
 _FOLDER = Path(__file__).parent
 _FILE = "profile.yaml"
+_AREA_PLACES = ("area", "area_block", "geocode", "geocode_name", "part")
+_AREA_NODES = 100_000
 _ENTRIES = 10_000
 """Entries that a feed may have; with more it is refused."""
 _AROUND = 256 * 1024
@@ -66,6 +69,17 @@ class Places(Settings, frozen=True):
     part: XPaths = Field(
         (), max_length=1, description="The elements that have areas of their own: those count that a query selects."
     )
+    area_block: XPaths = Field((), description="Elements that describe one place each; a part covers their union.")
+    geocode: XPaths = Field((), description="Codes that stand for areas.")
+    geocode_name: XPaths = Field((), description="The code system of each geocode: its sibling or attribute.")
+    root: XPaths = Field(
+        (), description="The element that marks the format; its name is the document's type. By default an id does."
+    )
+    sender: XPaths = Field((), description="Who assigned its id; the first that is there counts.")
+    qualifiers: XPaths = Field((), description="What else tells documents with one id apart, such as a type code.")
+    references: XPaths = Field((), description="What it updates or cancels: a list of `sender,id,time`.")
+    cancellation: XPaths = Field((), description="What marks it as a cancellation.")
+    status: XPaths = Field((), description="References count only between documents that agree in this value.")
 
 
 class Feed(Settings, frozen=True):
@@ -91,6 +105,18 @@ class Facts:
     """What it says in short."""
     end: datetime | None = None
     """Until when it is valid, in UTC."""
+    is_recognised: bool = True
+    """Whether it is in the profile's format."""
+    sender: str | None = None
+    """Who assigned its id."""
+    qualifiers: tuple[str, ...] = ()
+    """Its type, and what else tells documents with one id and sender apart."""
+    references: tuple[tuple[str | None, str, datetime | None], ...] = ()
+    """Sender, id and time of each document that it updates or cancels."""
+    is_cancellation: bool = False
+    """Whether it cancels them."""
+    status: str | None = None
+    """Whether it is real, a test or the like, in the format's words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +203,9 @@ class Profile(Settings, frozen=True):
             named = (found.get(f"{place} {number}", ()) for number in range(len(getattr(self.document, place))))
             return [text for nodes in named if nodes and (text := _line(nodes[0]))]
 
+        roots = [node for number in range(len(self.document.root)) for node in found.get(f"root {number}", ())]
+        types = [re.split(r"[/:]", node.path)[-1].partition("[")[0] for node in roots]
+        sender = next(iter(texts("sender")), None)
         return Facts(
             "/".join(texts("id")) or None,
             next(filter(None, map(read_time, texts("time"))), None),
@@ -184,6 +213,13 @@ class Profile(Settings, frozen=True):
             next(iter(texts("link")), None),
             tuple(texts("summary")),
             next(filter(None, map(read_time, texts("end"))), None),
+            # Feed entries need no id.
+            is_recognised=bool(roots if self.document.root else texts("id") or (self.feed and texts("title"))),
+            sender=sender,
+            qualifiers=(*types, *texts("qualifiers")),
+            references=tuple(_references(" ".join(texts("references")), sender)),
+            is_cancellation=bool(texts("cancellation")),
+            status=next(iter(texts("status")), None),
         )
 
     def areas(self, payload: bytes | str) -> list[tuple[tuple[str, ...], tuple[int, int] | None]]:
@@ -195,14 +231,17 @@ class Profile(Settings, frozen=True):
         >>> cap.areas("<a/>"), [len(texts) for texts, _ in cap.areas(cap.sample("flood.xml"))]
         ([((), None)], [1, 1])
         """
-        found = {result.subscription_id: result.nodes for result in self._area_reader.match(payload, nodes=True)}
-        parts = [(node.start or 0, node.end or 0) for node in found.pop("part 0", ())]
-        inside: dict[tuple[int, int] | None, list[str]] = {part: [] for part in parts}
-        for node in sorted((node for nodes in found.values() for node in nodes), key=lambda node: node.start or 0):
-            place = node.start or 0
-            part = next((part for part in parts if part[0] <= place < part[1]), None)
-            inside.setdefault(part, []).append(node.value)
-        return [(tuple(texts), part) for part, texts in inside.items()] or [((), None)]
+        regions = self.regions(payload)
+        return [(tuple(text for block in each.blocks for text in block.shapes), each.span) for each in regions]
+
+    def regions(self, payload: bytes | str) -> list[Region]:
+        """As `areas`, with geocodes, and grouped by area block. Raises `DocumentError`."""
+        nodes: dict[str, list[MatchedNode]] = {place: [] for place in _AREA_PLACES}
+        for result in self._area_reader.match(payload, nodes=True):
+            if len(result.nodes) > _AREA_NODES:
+                raise LimitError(f"the document has more than {_AREA_NODES:,} areas")
+            nodes[result.subscription_id.partition(" ")[0]] += result.nodes
+        return regions_of(nodes)
 
     def split(self, feed: bytes | str) -> Iterator[Entry]:
         """The entries of a feed, each with the elements around it. Raises `DocumentError`.
@@ -224,11 +263,11 @@ class Profile(Settings, frozen=True):
     @cached_property
     def _facts_reader(self) -> Broker:
         """Finds what a document says of itself, all at once."""
-        return self._reader(("id", "time", "title", "link", "summary", "end"), 1)
+        return self._reader([place for place in Places.model_fields if place not in _AREA_PLACES], 1)
 
     @cached_property
     def _area_reader(self) -> Broker:
-        return self._reader(("area", "part"), 10_000)
+        return self._reader(_AREA_PLACES, _AREA_NODES + 1)
 
     def _reader(self, places: Sequence[str], nodes: int) -> Broker:
         queries = (
@@ -277,6 +316,18 @@ def _feeds() -> Broker:
     profiles = [profile for profile in map(Profile.load, Profile.names()) if profile.feed is not None]
     queries = [(each.name, each.feed.root, "xpath", each.namespaces) for each in profiles if each.feed is not None]
     return _broker(queries, 1, str(_FOLDER))
+
+
+def _references(text: str, own_sender: str | None) -> Iterator[tuple[str | None, str, datetime | None]]:
+    """Read `sender,id,time` triples, separated by white space. A bare id refers to the document's own sender."""
+    # Some senders put spaces after commas, or commas between triples.
+    for word in re.sub(r" ?, ?", ",", text).split():
+        fields = word.split(",")
+        if len(fields) == 1:
+            yield own_sender, word, None
+        for start in range(0, len(fields) - 1, 3):
+            sender, name, *time = fields[start : start + 3]
+            yield sender or own_sender, name, read_time("".join(time))
 
 
 def _line(node: MatchedNode) -> str:

@@ -2,11 +2,20 @@ title: Bank statements (camt)
 about: Banks tell their customers of balances and payments with the messages camt.052, 053 and 054 of ISO 20022.
 
 namespaces:
-  camt: urn:iso:std:iso:20022:tech:xsd:camt.*
+  camt:
+    - urn:iso:std:iso:20022:tech:xsd:camt.*
+    - ISO:camt.*                                       # Austria
+    - http://www.six-interbank-clearing.com/de/camt.*  # Switzerland
+    - urn:swift:xsd:camt.*
 
 document:
+  root: //camt:Document/* | /camt:*[camt:GrpHdr]
   # Message ids are unique only for one bank and customer.
   id: [//camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
+  sender: [//camt:Acct/camt:Id/camt:IBAN, //camt:Acct/camt:Id/camt:Othr/camt:Id]
+  # Without an IBAN, an account number is unique only within its bank.
+  qualifiers: >-
+    //camt:Acct[not(camt:Id/camt:IBAN)]/camt:Svcr//*[self::camt:BIC or self::camt:BICFI or self::camt:MmbId]
   time: //camt:GrpHdr/camt:CreDtTm
   title: [//camt:Acct/camt:Ownr/camt:Nm, //camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
 

@@ -5,14 +5,23 @@ namespaces:
   cap: ["urn:oasis:names:tc:emergency:cap:1.1", "urn:oasis:names:tc:emergency:cap:1.2"]
 
 document:
+  root: /cap:alert
   id: /cap:alert/cap:identifier
+  sender: /cap:alert/cap:sender
   time: /cap:alert/cap:sent
   title: [/cap:alert/cap:info/cap:headline, /cap:alert/cap:info/cap:event, /cap:alert/cap:note]
   link: /cap:alert/cap:info/cap:web
   summary: [/cap:alert/cap:info/cap:description, /cap:alert/cap:info/cap:area/cap:areaDesc]
   end: /cap:alert/cap:info/cap:expires
   area: [/cap:alert/cap:info/cap:area/cap:polygon, /cap:alert/cap:info/cap:area/cap:circle]
+  area_block: /cap:alert/cap:info/cap:area
+  geocode: /cap:alert/cap:info/cap:area/cap:geocode/cap:value
+  geocode_name: /cap:alert/cap:info/cap:area/cap:geocode/cap:valueName
   part: /cap:alert/cap:info
+  # Ack and Error have references too, but are replies to the sender.
+  references: /cap:alert[normalize-space(cap:msgType) = 'Update' or normalize-space(cap:msgType) = 'Cancel']/cap:references
+  cancellation: /cap:alert/cap:msgType[normalize-space() = 'Cancel']
+  status: /cap:alert/cap:status
 
 examples:
   - title: Severe and extreme alerts

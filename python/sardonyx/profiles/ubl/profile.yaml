@@ -1,26 +1,50 @@
-title: Invoices (UBL)
-about: Companies send each other invoices and credit notes in UBL, on the Peppol network too.
+title: Invoices (UBL and CII)
+about: Companies send each other invoices and credit notes in UBL or CII, on the Peppol network too.
 
 namespaces:
   ubl: urn:oasis:names:specification:ubl:schema:xsd:*
   cac: urn:oasis:names:specification:ubl:schema:xsd:CommonAggregateComponents-2
   cbc: urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2
+  rsm: urn:un:unece:uncefact:data:standard:CrossIndustryInvoice:*
+  ram: urn:un:unece:uncefact:data:standard:ReusableAggregateBusinessInformationEntity:*
+  udt: urn:un:unece:uncefact:data:standard:UnqualifiedDataType:*
 
 document:
+  root: /ubl:* | /rsm:CrossIndustryInvoice
   # Every supplier has a number 1.
   id:
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/*[self::cbc:EndpointID or self::cac:PartyTaxScheme or self::cac:PartyName]
     - /ubl:*/cbc:ID
-  time: /ubl:*/cbc:IssueDate
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
+    - /rsm:*/rsm:ExchangedDocument/ram:ID
+  sender:
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyTaxScheme/cbc:CompanyID
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyLegalEntity/cbc:CompanyID
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cbc:EndpointID
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyIdentification/cbc:ID
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyLegalEntity/cbc:RegistrationName
+    - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyName/cbc:Name
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:SpecifiedTaxRegistration/ram:ID
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:SpecifiedLegalOrganization/ram:ID
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:URIUniversalCommunication/ram:URIID
+    - /rsm:*/*/*/ram:SellerTradeParty/*[self::ram:ID or self::ram:GlobalID]
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
+  qualifiers: [/ubl:*/cbc:InvoiceTypeCode, /ubl:*/cbc:CreditNoteTypeCode, /rsm:*/rsm:ExchangedDocument/ram:TypeCode]
+  time: [/ubl:*/cbc:IssueDate, /rsm:*/rsm:ExchangedDocument/ram:IssueDateTime/udt:DateTimeString]
   title:
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyLegalEntity/cbc:RegistrationName
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyName/cbc:Name
     - /ubl:*/cbc:ID
+    - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
+    - /rsm:*/rsm:ExchangedDocument/ram:ID
 
 examples:
   - title: More than 10,000 to pay
     query: //cac:LegalMonetaryTotal[cbc:PayableAmount > 10000]
     matches: [machine.xml]
+  - title: More than 10,000 to pay, in UBL or CII
+    query: //cac:LegalMonetaryTotal/cbc:PayableAmount[. > 10000] | //ram:DuePayableAmount[. > 10000]
+    matches: [crane-cii.xml, machine.xml]
   - title: Invoices to one customer
     query: //cac:AccountingCustomerParty//cbc:EndpointID[. = '0088:4000001000005']
     matches: [machine.xml, paper-returned.xml]

@@ -22,7 +22,7 @@ from sardonyx.errors import InvalidFieldError
 
 __all__ = ["as_geojson", "as_written", "read_area", "read_many", "shape_of", "swapped"]
 
-_NUMBER = re.compile(r"[-+]?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?")
+_NUMBER = re.compile(r"[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?")
 _KM_OF_A_DEGREE = 111.195
 _DIGITS = 9
 """Digits of a degree; the last one is a tenth of a millimetre."""

@@ -20,10 +20,12 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, SardonyxError
 from sardonyx.model import Document, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.profiles.regions import AreaBlock
+from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.geometry import read_many, shape_of
 from sardonyx.settings import BrokerSettings
 
-__all__ = ["Areas", "DocumentArea", "Part", "document_area", "select"]
+__all__ = ["Areas", "DocumentArea", "Part", "document_area", "select", "union"]
 
 _FEW = 5000
 """So many areas are compared one by one faster than a tree of all is made."""
@@ -32,6 +34,7 @@ _QUERIES = 100
 
 _NODES = 10_000
 """With so many nodes there may be more, which are about other parts."""
+_REMARKS = 10
 
 Span = tuple[int, int]
 
@@ -62,7 +65,7 @@ class DocumentArea:
         return shapely.union_all(known) if known else None
 
 
-def document_area(profile: Profile, payload: bytes | str) -> DocumentArea:
+def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | None = None) -> DocumentArea:
     """The areas of a document, where its profile says. Raises `DocumentError`.
 
     >>> cap = Profile.load("cap")
@@ -70,18 +73,40 @@ def document_area(profile: Profile, payload: bytes | str) -> DocumentArea:
     (9.0, 47.5, 9.6, 47.75)
     """
     remarks: list[str] = []
-    parts: dict[tuple[str, ...], list[Span]] = {}
-    for texts, span in profile.areas(payload):
-        spans = parts.setdefault(texts, [])
-        spans += [span] if span is not None else []
-    found = []
-    for texts, spans in parts.items():
-        shapes = [shape_of(text, remarks) for text in texts]
-        # One that cannot be read may be anywhere.
-        known = [shape for shape in shapes if shape is not None]
-        is_known = bool(known) and len(known) == len(shapes)
-        found.append(Part(shapely.union_all(known) if is_known else None, tuple(spans)))
-    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks)))
+    parts: dict[tuple[AreaBlock, ...], list[Span]] = {}
+    for region in profile.regions(payload):
+        spans = parts.setdefault(region.blocks, [])
+        spans += [region.span] if region.span is not None else []
+    found = [
+        Part(union([shape for block in blocks for shape in _shapes(block, geocodes, remarks)]), tuple(spans))
+        for blocks, spans in parts.items()
+    ]
+    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS])
+
+
+def union(shapes: Sequence[BaseGeometry | None]) -> BaseGeometry | None:
+    """The union of shapes; None, which may be anywhere, if there are none or one is unknown."""
+    known = [shape for shape in shapes if shape is not None]
+    return shapely.union_all(known) if known and len(known) == len(shapes) else None
+
+
+def _shapes(block: AreaBlock, geocodes: Geocodes | None, remarks: list[str]) -> list[BaseGeometry | None]:
+    """The shapes that make up a block, with None for an unknown one."""
+    shapes = [shape_of(text, remarks) for text in block.shapes]
+    unknown: dict[str, str] = {}
+    for system, code in block.geocodes:
+        found = () if geocodes is None else geocodes.shapes(system, code)
+        shapes += found
+        if not found:
+            unknown.setdefault(system, code)
+    # Senders describe one place in several ways: coordinates, or one complete code system, are enough.
+    if block.shapes or any(system not in unknown for system, _ in block.geocodes):
+        return shapes
+    cause = "the stream has no `geocodes` table" if geocodes is None else "it is not in the stream's `geocodes` table"
+    remarks += [f"the geocode {system} {code} counts as everywhere: {cause}" for system, code in unknown.items()]
+    if not unknown:
+        remarks.append("an area has neither coordinates nor a geocode, and counts as everywhere")
+    return [None]
 
 
 def select(
@@ -90,11 +115,13 @@ def select(
     subscription_ids: Sequence[str],
     areas: Areas,
     find: Callable[[str], Subscription | None],
+    locate: Callable[[], DocumentArea] | None = None,
 ) -> Sequence[str]:
     """Those of the subscriptions that a document matches whose area it touches.
 
     Subscriptions without an area are all among them, and so is every one if an area of the document is not known:
-    better one alert too many. `find` gives a subscription, to see which parts of the document it selects.
+    better one alert too many. `find` gives a subscription, to see which parts of the document it selects. `locate`
+    gives the area of the document; by default only its own coordinates count.
 
     >>> cap = Profile.load("cap")
     >>> areas = Areas()
@@ -109,7 +136,7 @@ def select(
     if not limited or profile is None or document.payload is None:
         return subscription_ids
     try:
-        parts = document_area(profile, document.payload).parts
+        parts = (document_area(profile, document.payload) if locate is None else locate()).parts
         if all(part.shape is None for part in parts):
             return subscription_ids
         if len(parts) == 1:
