@@ -7,6 +7,8 @@ Private: use `sardonyx.Broker`, `sardonyx.Document` and friends. Errors are rais
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, Self, TypeAlias, TypedDict, final, type_check_only
 
+from _typeshed import SupportsRead
+
 from sardonyx.model import Namespaces
 
 __all__ = [
@@ -20,6 +22,8 @@ __all__ = [
     "__version__",
     "check",
     "conditions",
+    "container_format",
+    "decode",
     "decompose",
     "evaluate_xquery",
     "notification_ids",
@@ -66,6 +70,12 @@ class Group(TypedDict):
     query: str
     access: list[str]
 
+def decode(payload: bytes) -> str:
+    """The text of a document without its byte order mark, as the parser decodes it; raises `EncodingError`."""
+
+def container_format(head: bytes) -> str | None:
+    """`gzip`, `bzip2`, `xz`, `zstd`, `lz4`, `zip`, `tar`, `7z`, `rar` or None, by the first 512 bytes of a file."""
+
 @final
 class Document:
     """A parsed document, read-only."""
@@ -81,6 +91,10 @@ class Document:
         """The first canonical form of the W3C test suite (sorted attributes, no DOCTYPE, escaped text)."""
     def serialize(self) -> str:
         """XML text of the document, for showing it."""
+    def extents(
+        self, expression: str, namespaces: Namespaces | None = None, cost_limit: int | None = None
+    ) -> list[tuple[int, int] | None]:
+        """`start` and `end` of the nodes that `evaluate` gives, without the cost of their values."""
     def evaluate(
         self,
         expression: str,
@@ -481,17 +495,21 @@ class PathSet:
 class Splitter:
     """Splits a large XML file into record documents, in flat memory.
 
-    `record` names the elements: a qualified name as written, or a local name whatever the prefix. A batch holds about
+    `record` is a pattern as for `read_documents`, or the offsets of the start tags. A batch holds about
     `batch_bytes` bytes of documents. Raises when the structure around the records is broken, after the records before.
     """
 
     def __new__(
-        cls, path: str, record: str, batch_bytes: int = 4194304, limits: Mapping[str, int | str] | None = None
+        cls,
+        file: SupportsRead[bytes],
+        record: str | Sequence[int],
+        batch_bytes: int = 4194304,
+        limits: Mapping[str, int | str] | None = None,
     ) -> Splitter: ...
     def __iter__(self) -> Splitter: ...
     def __next__(self) -> Any:
         """The next Arrow record batch.
 
-        Columns: `record` (uint64, number from 0), `offset` (uint64, bytes), `payload` (binary; null for a record that
-        could not be cut out), `kind` and `message` (string; why not).
+        Columns: `record` (uint64, number from 0), `offset` and `end` (uint64, bytes), `payload` (binary; null for a
+        record that could not be cut out), `kind` and `message` (string; why not).
         """

@@ -234,10 +234,23 @@ class Limits(Settings, OldLimits, frozen=True):
         "fail on this document with `cost_limit`, and all others are answered. It also limits the nodes of "
         "`match(nodes=True)`.",
     )
+    unpacked_bytes: Whole = _count(
+        16 * 1024**3, "bytes", "What one compressed file or archive may decompress to, with all that is nested in it."
+    )
+    unpacked_ratio: Whole = _count(
+        500,
+        "times the file's bytes",
+        "The same as a multiple of the compressed size. It applies above 256 MiB, and stops decompression bombs early.",
+    )
+    archive_members: Whole = _count(100_000, "members", "Members of one archive, with those of the archives in it.")
+    archive_depth: Whole = _count(
+        4, "levels", "Nesting of compression and archives: a `.tar.gz` has 2. With 0 nothing is unpacked.", 0, 16
+    )
 
     def for_core(self) -> dict[str, int | str]:
-        """The limits as the core takes them, `cost_limit` apart."""
-        return self.model_dump(exclude={"cost_limit"})
+        """The limits as the core takes them: without `cost_limit` and those of unpacking."""
+        unpacking = {"unpacked_bytes", "unpacked_ratio", "archive_members", "archive_depth"}
+        return self.model_dump(exclude={"cost_limit", *unpacking})
 
 
 class XPushSettings(Settings, OldXPushSettings, frozen=True):

@@ -118,7 +118,8 @@ class TestEnvironment:
 
 
 def test_the_core_gets_every_setting() -> None:
-    assert set(Limits().for_core()) == set(Limits.model_fields) - {"cost_limit"}
+    unpacking = {"unpacked_bytes", "unpacked_ratio", "archive_members", "archive_depth"}
+    assert set(Limits().for_core()) == set(Limits.model_fields) - {"cost_limit", *unpacking}
     assert set(XPushSettings().for_core()) == set(XPushSettings.model_fields)
     assert {name.replace("_us", "") for name in JoinSettings().for_core()} == set(JoinSettings.model_fields)
 

@@ -9,6 +9,7 @@ use sardonyx_core::xpath::alternatives;
 use sardonyx_core::xpath::evaluate::{Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// What a mapping binds a prefix to.
@@ -97,6 +98,18 @@ pub(crate) fn node_list<'py>(py: Python<'py>, nodes: &[MatchedNode]) -> PyResult
     PyList::new(py, dicts)
 }
 
+/// The text of a document, as the parser decodes it.
+#[pyfunction]
+pub(crate) fn decode<'a>(py: Python<'_>, payload: &'a [u8]) -> PyResult<Cow<'a, str>> {
+    work(py, || Ok(core::decode(payload)?))
+}
+
+/// The compression or archive format that the first bytes of a file show.
+#[pyfunction]
+pub(crate) fn container_format(head: &[u8]) -> Option<&'static str> {
+    core::container_format(head)
+}
+
 enum Outcome {
     Nodes(Vec<MatchedNode>),
     Other(Value),
@@ -143,6 +156,28 @@ impl Document {
 
     fn serialize(&self, py: Python<'_>) -> PyResult<String> {
         work(py, || Ok(core::serialize(&self.tree, 0)))
+    }
+
+    #[pyo3(signature = (expression, namespaces=None, cost_limit=None))]
+    fn extents(
+        &self,
+        py: Python<'_>,
+        expression: &str,
+        namespaces: Option<&Bound<'_, PyMapping>>,
+        cost_limit: Option<u64>,
+    ) -> PyResult<Vec<Option<(usize, usize)>>> {
+        let pairs = self::namespaces(namespaces)?;
+        work(py, || {
+            let pairs = borrow(&pairs);
+            let statics = StaticContext { namespaces: &pairs, ..StaticContext::default() };
+            let value = self.value(expression, &statics, cost_limit_or_default(cost_limit), NodeRef::ROOT)?;
+            let Value::Nodes(nodes) = value else {
+                return Err(Fields::new("query_type", format!("{expression:?} is not a node-set")).into());
+            };
+            let source = self.payload.source()?;
+            let mut locator = core::Locator::new(&self.tree, &source);
+            Ok(nodes.iter().map(|node| locator.extent(node.id()).map(|extent| (extent.start, extent.end))).collect())
+        })
     }
 
     #[pyo3(signature = (expression, namespaces=None, ignore_namespaces=false, cost_limit=None, context=None))]

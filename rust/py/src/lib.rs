@@ -37,6 +37,8 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<projection::Projection>()?;
     module.add_class::<relational::PathSet>()?;
     module.add_class::<splitter::Splitter>()?;
+    module.add_function(wrap_pyfunction!(document::decode, module)?)?;
+    module.add_function(wrap_pyfunction!(document::container_format, module)?)?;
     module.add_function(wrap_pyfunction!(index::check, module)?)?;
     module.add_function(wrap_pyfunction!(conditions::conditions, module)?)?;
     module.add_function(wrap_pyfunction!(decompose::decompose, module)?)?;

@@ -7,12 +7,11 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyMapping;
-use sardonyx_core::document::{self as core, SplitterError, SplitterErrorKind};
-use std::fs::File;
-use std::io::BufReader;
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use sardonyx_core::document::{self as core, Selection, SplitterError, SplitterErrorKind};
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 impl From<SplitterError> for Fields {
     fn from(error: SplitterError) -> Fields {
@@ -27,17 +26,45 @@ impl From<SplitterError> for Fields {
     }
 }
 
+/// A binary file of Python.
+struct PythonFile {
+    file: Py<PyAny>,
+    /// What its `read` raised.
+    raised: Arc<OnceLock<PyErr>>,
+}
+
+impl Read for PythonFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = Python::attach(|py| -> PyResult<usize> {
+            let bytes: PyBackedBytes = self.file.bind(py).call_method1("read", (buffer.len(),))?.extract()?;
+            Ok((&*bytes).read(buffer)?)
+        });
+        read.map_err(|error| {
+            self.raised.get_or_init(|| error);
+            io::ErrorKind::Other.into()
+        })
+    }
+}
+
+/// A [`Selection`] as Python gives it.
+#[derive(FromPyObject)]
+enum Records {
+    Pattern(String),
+    Offsets(Vec<u64>),
+}
+
 /// Splits a large XML file into record documents.
 #[pyclass(frozen, module = "sardonyx._core")]
 #[derive(Debug)]
 pub(crate) struct Splitter {
     state: Mutex<State>,
     batch_bytes: usize,
+    raised: Arc<OnceLock<PyErr>>,
 }
 
 #[derive(Debug)]
 struct State {
-    records: core::Splitter<BufReader<File>>,
+    records: core::Splitter<PythonFile>,
     /// What ended the splitting, to be raised after the records before it were handed out.
     failed: Option<SplitterError>,
 }
@@ -45,16 +72,21 @@ struct State {
 #[pymethods]
 impl Splitter {
     #[new]
-    #[pyo3(signature = (path, record, batch_bytes=4_194_304, limits=None))]
+    #[pyo3(signature = (file, record, batch_bytes=4_194_304, limits=None))]
     fn new(
-        path: PathBuf,
-        record: &str,
+        file: Py<PyAny>,
+        record: Records,
         batch_bytes: usize,
         limits: Option<&Bound<'_, PyMapping>>,
     ) -> PyResult<Splitter> {
         let limits = AllLimits::read(limits)?;
-        let records = core::Splitter::new(BufReader::new(File::open(path)?), record, limits.document);
-        Ok(Splitter { state: Mutex::new(State { records, failed: None }), batch_bytes })
+        let selection = match record {
+            Records::Pattern(pattern) => Selection::from(&*pattern),
+            Records::Offsets(offsets) => Selection::from(offsets),
+        };
+        let raised = Arc::default();
+        let records = core::Splitter::new(PythonFile { file, raised: Arc::clone(&raised) }, selection, limits.document);
+        Ok(Splitter { state: Mutex::new(State { records, failed: None }), batch_bytes, raised })
     }
 
     fn __iter__(this: PyRef<'_, Self>) -> PyRef<'_, Self> {
@@ -62,7 +94,8 @@ impl Splitter {
     }
 
     fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyAny>>> {
-        let batch = work(py, || self.batch())?;
+        let batch = work(py, || self.batch())
+            .map_err(|error| self.raised.get().map_or(error, |raised| raised.clone_ref(py)))?;
         batch.map(|batch| batch.to_pyarrow(py)).transpose()
     }
 }
@@ -74,7 +107,7 @@ impl Splitter {
             return Err(error.into());
         }
         let (mut numbers, mut offsets) = (UInt64Builder::new(), UInt64Builder::new());
-        let mut payloads = BinaryBuilder::new();
+        let (mut ends, mut payloads) = (UInt64Builder::new(), BinaryBuilder::new());
         let (mut kinds, mut messages) = (StringBuilder::new(), StringBuilder::new());
         let mut bytes = 0;
         while bytes < self.batch_bytes {
@@ -83,6 +116,7 @@ impl Splitter {
                 Some(Ok(record)) => {
                     bytes += record.payload.len();
                     payloads.append_value(&record.payload);
+                    ends.append_value(record.end);
                     kinds.append_null();
                     messages.append_null();
                     (record.number, record.offset)
@@ -94,6 +128,8 @@ impl Splitter {
                     };
                     let offset = error.offset;
                     let fields = Fields::from(error);
+                    bytes += fields.message.len();
+                    ends.append_null();
                     payloads.append_null();
                     kinds.append_value(fields.kind);
                     messages.append_value(fields.message);
@@ -106,6 +142,7 @@ impl Splitter {
         let columns: Vec<(&str, ArrayRef, bool)> = vec![
             ("record", Arc::new(numbers.finish()), false),
             ("offset", Arc::new(offsets.finish()), false),
+            ("end", Arc::new(ends.finish()), true),
             ("payload", Arc::new(payloads.finish()), true),
             ("kind", Arc::new(kinds.finish()), true),
             ("message", Arc::new(messages.finish()), true),

@@ -65,7 +65,7 @@ class SplitTask:
         try:
             path = _local(file.column(self.path)[0].as_py())
             wait_for_writer(path)
-            for item in _core.Splitter(path, self.record, batch_bytes=BATCH_BYTES, limits=self.limits):
+            for item in _core.Splitter(pa.OSFile(path), self.record, batch_bytes=BATCH_BYTES, limits=self.limits):
                 records = pa.record_batch(item)
                 failed = pc.is_valid(records.column("kind"))
                 reasons = structs(records, REASON)

@@ -50,6 +50,10 @@ pub(crate) struct Detected {
 /// Finds the encoding from the first bytes of a document (XML 1.0 appendix F); 1 KiB is enough for any declaration
 /// that is not made to be odd.
 pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
+    if let Some(format) = container_format(head) {
+        let message = format!("{format} data found, XML expected: unpack it first, as sardonyx.read_documents does");
+        return Err(error(0, message));
+    }
     let wide = |charset, mark_bytes| Ok(Detected { charset: Charset::Known(charset), mark_bytes });
     match head {
         [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] | [0, 0, 0, b'<', ..] | [b'<', 0, 0, 0, ..] => {
@@ -71,6 +75,23 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
                 Some(charset) => Ok(Detected { charset, mark_bytes: 0 }),
             },
         },
+    }
+}
+
+/// The compression or archive format that the first 512 bytes show, if any.
+pub fn container_format(head: &[u8]) -> Option<&'static str> {
+    match head {
+        [b'<', ..] | [0, b'<', ..] | [0xFE, 0xFF, ..] | [0xFF, 0xFE, ..] => None,
+        [0x1F, 0x8B, ..] => Some("gzip"),
+        [b'B', b'Z', b'h', b'1'..=b'9', ..] => Some("bzip2"),
+        [0xFD, b'7', b'z', b'X', b'Z', 0, ..] => Some("xz"),
+        // The second is a skippable frame, which pzstd starts with.
+        [0x28, 0xB5, 0x2F, 0xFD, ..] | [0x50..=0x5F, 0x2A, 0x4D, 0x18, ..] => Some("zstd"),
+        [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] | [b'P', b'K', 7, 8, ..] => Some("zip"),
+        [b'7', b'z', 0xBC, 0xAF, 0x27, 0x1C, ..] => Some("7z"),
+        [b'R', b'a', b'r', b'!', 0x1A, 7, ..] => Some("rar"),
+        [0x04, 0x22, 0x4D, 0x18, ..] => Some("lz4"),
+        _ => matches!(head.get(257..265)?, b"ustar\x0000" | b"ustar  \0").then_some("tar"),
     }
 }
 

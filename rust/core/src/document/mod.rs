@@ -27,7 +27,7 @@ mod splitter;
 mod tree;
 
 pub use canonical::canonical;
-pub use encoding::decode;
+pub use encoding::{container_format, decode};
 pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
 pub use limits::{Doctype, Limits};
@@ -36,6 +36,6 @@ pub use reader::{Parser, parse, parse_str};
 pub use scopes::Scope;
 pub(crate) use serialize::own_declarations;
 pub use serialize::{Serializer, push_escaped_attribute, push_escaped_text, serialize};
-pub use splitter::{Record, Splitter, SplitterError, SplitterErrorKind};
+pub use splitter::{Record, Selection, Splitter, SplitterError, SplitterErrorKind};
 pub(crate) use tree::is_same;
 pub use tree::{Document, Name, NameParts, Node, NodeId, NodeKind, TreeBuilder, XML_URI, XMLNS_URI};

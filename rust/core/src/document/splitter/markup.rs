@@ -85,6 +85,11 @@ impl Declarations {
         Ok(found)
     }
 
+    /// The URI that they bind a prefix to.
+    pub(super) fn uri(&self, prefix: &str) -> Option<&str> {
+        self.0.iter().find(|(declared, ..)| **declared == *prefix).map(|(_, uri, _)| &**uri)
+    }
+
     /// Appends the declarations of `outer` (nearest first) that these and nearer ones do not override.
     pub(super) fn push_missing<'a>(&'a self, outer: impl Iterator<Item = &'a Declarations>, out: &mut Vec<u8>) {
         let mut seen: Vec<&str> = self.0.iter().map(|(prefix, ..)| &**prefix).collect();

@@ -1,8 +1,10 @@
 //! Cuts a large document into record documents, in memory that does not grow with the document.
 //!
-//! A record is an element of a given name, with everything in it; elements of the same name inside it are part of it.
+//! A record is a selected element, with everything in it; selected elements inside it are part of it.
 //! Its bytes stay as they are (decoded to UTF-8), with two additions that keep its meaning: namespace declarations of
 //! its ancestors that it lacks, and the document type declaration where the record may depend on it.
+//!
+//! The source may be several documents of one encoding, each with or without a prolog.
 //!
 //! quick-xml finds the ends of tags and of the document type declaration and reads attributes, but its buffered reader
 //! is not used: it holds every event whole, so that a comment, text or CDATA section of any length would have to fit
@@ -10,12 +12,15 @@
 //! inside the markup, not the bytes of the source.
 
 mod markup;
+mod selection;
 mod window;
 
 use std::io::Read;
 
+use super::chars::is_space;
 use super::limits::{Doctype, Limits};
 use markup::{Declarations, closes, doctype_end, name_of, tag_end, uses_entities};
+pub use selection::Selection;
 use window::Window;
 
 /// A record document.
@@ -25,6 +30,8 @@ pub struct Record {
     pub number: u64,
     /// Offset in bytes of its start tag in the source as decoded to UTF-8, a byte order mark not counted.
     pub offset: u64,
+    /// Offset after its end tag.
+    pub end: u64,
     /// The document, in UTF-8 and without XML declaration.
     pub payload: Vec<u8>,
 }
@@ -71,7 +78,7 @@ struct Open {
 }
 
 /// An element open around the records.
-struct Ancestor {
+struct Element {
     name: Box<str>,
     declarations: Declarations,
 }
@@ -79,9 +86,9 @@ struct Ancestor {
 /// Iterates over the records of a source; see the module.
 pub struct Splitter<R> {
     window: Window<R>,
-    name: String,
+    selection: Selection,
     limits: Limits,
-    ancestors: Vec<Ancestor>,
+    ancestors: Vec<Element>,
     /// The document type declaration and whether it declares attributes.
     doctype: Option<(Vec<u8>, bool)>,
     record: Option<Open>,
@@ -93,20 +100,23 @@ pub struct Splitter<R> {
 
 impl<R> std::fmt::Debug for Splitter<R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Splitter").field("name", &self.name).field("records", &self.records).finish_non_exhaustive()
+        f.debug_struct("Splitter")
+            .field("selection", &self.selection)
+            .field("records", &self.records)
+            .finish_non_exhaustive()
     }
 }
 
 type Step = Result<(), SplitterError>;
 
 impl<R: Read> Splitter<R> {
-    /// Cuts `source` into elements named `record`: a qualified name as written, or a local name whatever the prefix.
+    /// Cuts `source` into the elements that `record` selects.
     ///
     /// Of the limits, `document_bytes` holds for one record (and one tag), `depth` for the nesting, and `doctype`.
-    pub fn new(source: R, record: &str, limits: Limits) -> Self {
+    pub fn new(source: R, record: impl Into<Selection>, limits: Limits) -> Self {
         Splitter {
             window: Window::new(source),
-            name: record.into(),
+            selection: record.into(),
             limits,
             ancestors: Vec::new(),
             doctype: None,
@@ -126,6 +136,10 @@ impl<R: Read> Splitter<R> {
         self.fault(SplitterErrorKind::NotWellFormed, message)
     }
 
+    fn at_top_level(&self) -> bool {
+        self.ancestors.is_empty() && self.record.is_none()
+    }
+
     /// Reads one piece of text or markup.
     fn step(&mut self) -> Step {
         if self.window.rest().is_empty() && !self.window.fill()? {
@@ -137,8 +151,10 @@ impl<R: Read> Splitter<R> {
             Some(b'<') => self.markup(),
             Some(_) => {
                 let bytes = memchr::memchr(b'<', rest).unwrap_or(rest.len());
-                if self.ancestors.is_empty() && self.record.is_none() {
-                    let blank = rest[..bytes].iter().all(|b| super::chars::is_space(*b));
+                if self.at_top_level() {
+                    // Concatenated files keep their byte order marks.
+                    let text = String::from_utf8_lossy(&rest[..bytes]);
+                    let blank = text.chars().all(|c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}'));
                     if !blank {
                         return Err(self.malformed("text found outside the document element"));
                     }
@@ -156,7 +172,7 @@ impl<R: Read> Splitter<R> {
         }
         match self.ancestors.last() {
             Some(ancestor) => Err(self.malformed(format!("the source ends inside the element '{}'", ancestor.name))),
-            None if !self.root_seen => Err(self.malformed("the source has no element")),
+            None if !self.root_seen => Err(self.malformed("the source ends where an element is expected")),
             None => Ok(()),
         }
     }
@@ -176,15 +192,18 @@ impl<R: Read> Splitter<R> {
     }
 
     fn markup(&mut self) -> Step {
-        while self.window.rest().len() < b"<![CDATA[".len() && self.window.fill()? {}
+        let undecided = |rest: &[u8]| rest.len() < b"<![CDATA[".len() && !rest.contains(&b'>');
+        while undecided(self.window.rest()) && self.window.fill()? {}
         let rest = self.window.rest();
         if rest.starts_with(b"<!--") {
             self.skip(4, b"-->")
         } else if rest.starts_with(b"<![CDATA[") {
             self.skip(9, b"]]>")
+        } else if rest.starts_with(b"<?xml") && rest.get(5).is_some_and(|b| is_space(*b)) && self.ancestors.is_empty() {
+            self.next_document()
         } else if rest.starts_with(b"<?") {
             self.skip(2, b"?>")
-        } else if rest.starts_with(b"<!DOCTYPE") && !self.root_seen && self.doctype.is_none() {
+        } else if rest.starts_with(b"<!DOCTYPE") && self.at_top_level() {
             self.document_type()
         } else if rest.starts_with(b"<!") {
             Err(self.malformed("'<!' begins neither a comment nor a CDATA section nor a DOCTYPE in its place"))
@@ -233,6 +252,20 @@ impl<R: Read> Splitter<R> {
         }
     }
 
+    /// Reads an XML declaration. A record that is still open was truncated.
+    fn next_document(&mut self) -> Step {
+        if let Some(Open { number, offset, .. }) = self.record.take() {
+            let error = self.malformed("the record is not closed where the next XML declaration begins");
+            self.ready = Some(Err(SplitterError { number: Some(number), offset, ..error }));
+            return Ok(());
+        }
+        let end = self.whole(|rest| memchr::memmem::find(rest, b"?>").map(|at| at + 2), "an XML declaration")?;
+        self.window.check_declaration(end)?;
+        (self.doctype, self.root_seen) = (None, false);
+        self.take(end);
+        Ok(())
+    }
+
     fn document_type(&mut self) -> Step {
         if self.limits.doctype == Doctype::Forbid {
             let message = "a document type declaration found, which the setting doctype forbids";
@@ -254,25 +287,21 @@ impl<R: Read> Splitter<R> {
             self.take(end);
             return Ok(());
         }
-        if self.root_seen && self.ancestors.is_empty() {
-            return Err(self.malformed("a second document element found"));
-        }
         let Some(name) = name_of(tag, 1) else { return Err(self.malformed("a tag without a name found")) };
         let declarations = Declarations::of(tag).map_err(|message| self.malformed(message))?;
-        let local = name.rsplit(':').next().unwrap_or(name);
-        if name == self.name || local == self.name {
-            self.root_seen = true;
-            return self.start_record(end, empty, declarations);
-        }
-        if !empty {
-            if self.ancestors.len() >= self.limits.depth {
-                let message =
-                    format!("levels of nested elements: more than the setting depth allows, {}", self.limits.depth);
-                return Err(self.fault(SplitterErrorKind::Limit, message));
-            }
-            self.ancestors.push(Ancestor { name: name.into(), declarations });
-        }
         self.root_seen = true;
+        self.ancestors.push(Element { name: name.into(), declarations });
+        let selected = self.selection.selects(&self.ancestors, self.window.offset());
+        if let Some(element) = self.ancestors.pop_if(|_| selected || empty)
+            && selected
+        {
+            return self.start_record(end, empty, element.declarations);
+        }
+        if self.ancestors.len() > self.limits.depth {
+            let message =
+                format!("levels of nested elements: more than the setting depth allows, {}", self.limits.depth);
+            return Err(self.fault(SplitterErrorKind::Limit, message));
+        }
         self.take(end);
         Ok(())
     }
@@ -339,7 +368,7 @@ impl<R: Read> Splitter<R> {
                 offset,
             })
         } else {
-            Ok(Record { number, offset, payload })
+            Ok(Record { number, offset, end: self.window.offset(), payload })
         });
     }
 }

@@ -30,11 +30,22 @@ pub(super) struct Window<R> {
     /// Offset of `text[0]` in the decoded source.
     base: u64,
     ended: bool,
+    /// Why nothing more can be read; reported when the text before it is used up.
+    failed: Option<SplitterError>,
 }
 
 impl<R: Read> Window<R> {
     pub(super) fn new(source: R) -> Self {
-        Window { source, decoding: Decoding::Unknown, raw: Vec::new(), text: Vec::new(), at: 0, base: 0, ended: false }
+        Window {
+            source,
+            decoding: Decoding::Unknown,
+            raw: Vec::new(),
+            text: Vec::new(),
+            at: 0,
+            base: 0,
+            ended: false,
+            failed: None,
+        }
     }
 
     /// What is decoded and not consumed; always whole characters.
@@ -57,6 +68,9 @@ impl<R: Read> Window<R> {
 
     /// Reads and decodes more; false at the end of the source.
     pub(super) fn fill(&mut self) -> Result<bool, SplitterError> {
+        if let Some(error) = self.failed.take() {
+            return Err(error);
+        }
         if self.ended {
             return Ok(false);
         }
@@ -70,28 +84,36 @@ impl<R: Read> Window<R> {
         let wanted = if start { HEAD_BYTES } else { CHUNK_BYTES.max(self.text.len()) };
         self.raw.clear();
         let read = self.source.by_ref().take(wanted as u64).read_to_end(&mut self.raw);
-        if let Err(error) = read {
-            return Err(self.error(SplitterErrorKind::Io, format!("the source cannot be read: {error}")));
-        }
-        self.ended = self.raw.len() < wanted;
+        self.ended = read.is_ok() && self.raw.len() < wanted;
         let mut skipped = 0;
-        let mut charset = None;
         if start {
             let found = detect(&self.raw).map_err(|e| self.error(SplitterErrorKind::Encoding, e.message))?;
             skipped = found.mark_bytes;
-            charset = Some(found.charset);
             self.decoding = match found.charset {
                 Charset::Ascii => Decoding::Ascii,
                 Charset::Latin1 => Decoding::Latin1,
                 Charset::Known(encoding) => Decoding::Known(encoding.new_decoder_without_bom_handling()),
             };
         }
-        self.decode(skipped)?;
-        if let Some(charset) = charset {
-            let text = std::str::from_utf8(&self.text).unwrap_or_default();
-            check_declaration(text, charset).map_err(|e| self.error(SplitterErrorKind::Encoding, e.message))?;
-        }
+        let decoded = self.decode(skipped);
+        let read =
+            read.map_err(|error| self.error(SplitterErrorKind::Io, format!("the source cannot be read: {error}")));
+        self.failed = decoded.and(read).err();
         Ok(true)
+    }
+
+    /// Refuses the XML declaration in the next `bytes` if it contradicts the encoding of the source.
+    pub(super) fn check_declaration(&self, bytes: usize) -> Result<(), SplitterError> {
+        let charset = match &self.decoding {
+            Decoding::Unknown | Decoding::Ascii => Charset::Ascii,
+            Decoding::Latin1 => Charset::Latin1,
+            Decoding::Known(decoder) => Charset::Known(decoder.encoding()),
+        };
+        check_declaration(&String::from_utf8_lossy(&self.rest()[..bytes]), charset).map_err(|error| {
+            let offset = self.offset();
+            let advice = if offset == 0 { "" } else { ": concatenated documents must have the same encoding" };
+            SplitterError { offset, ..self.error(SplitterErrorKind::Encoding, error.message + advice) }
+        })
     }
 
     fn decode(&mut self, skipped: usize) -> Result<(), SplitterError> {

@@ -1,0 +1,136 @@
+"""Unpacking a file: compression and archives, recognised by content and nested in any order."""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import IO
+
+from sardonyx._core import container_format
+from sardonyx.errors import DocumentError, LimitError
+from sardonyx.inputs.archives import Entry, tar_entries, zip_entries
+from sardonyx.inputs.compression import decompress
+from sardonyx.inputs.streams import Budget, Stream, chunks, unreadable
+from sardonyx.settings import Limits
+
+__all__ = ["HEAD_BYTES", "Member", "container_format", "unpack"]
+
+HEAD_BYTES = 512
+"""How many bytes `container_format` needs."""
+
+_SPOOL_BYTES = 16 * 1024 * 1024
+"""A zip needs random access. Where its source has none, it is copied: up to this size to memory, else to disk."""
+_PATH_CHARACTERS = 4096
+_MARKUP = re.compile(rb"(?:\xef\xbb\xbf)?\s*<|\xff\xfe(?:\s\0)*<\0|(?:\xfe\xff)?(?:\0\s)*\0<")
+_OTHER_MARKUP = (".dtd", ".ent", ".mod", ".htm", ".html", ".md")
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """The unpacked content of a file, or of a member of an archive."""
+
+    suffix: str
+    """What its id adds to the name of the file: nothing, or `!/path` for each archive around it."""
+    content: Stream
+    """Valid until the next member. Reading raises `DocumentError` where it cannot be unpacked."""
+
+
+def unpack(file: IO[bytes], limits: Limits, on_skip: Callable[[str, str], None]) -> Iterator[Member]:
+    """The XML members of a file; a file that is no archive is its only member.
+
+    An archive that cannot be read to its end adds a member for itself, which raises the error.
+    `on_skip` gets the suffix of each member that is left out, and the reason.
+    """
+    return _Unpacker(file, limits, on_skip).members()
+
+
+class _Unpacker:
+    def __init__(self, file: IO[bytes], limits: Limits, on_skip: Callable[[str, str], None]) -> None:
+        self._file = file
+        self._budget = Budget(limits)
+        self._on_skip = on_skip
+        self._skipped = False
+
+    def members(self) -> Iterator[Member]:
+        member = None
+        for member in self._unpack("", Stream(self._packed()), 0):
+            yield member
+        if member is None and self._skipped:
+            yield _failed("", unreadable("none of the members of the archive is XML"))
+        elif member is None:
+            self._on_skip("", "the archive is empty")
+
+    def _packed(self) -> Iterator[bytes]:
+        try:
+            for data in chunks(self._file.read):
+                self._budget.packed += len(data)
+                yield data
+        except OSError as error:
+            raise unreadable(str(error)) from None
+
+    def _unpack(self, suffix: str, content: Stream, depth: int) -> Iterator[Member]:
+        budget, head = self._budget, content.peek(HEAD_BYTES)
+        name = container_format(head)
+        try:
+            if name is None:
+                if not suffix or _is_xml(suffix.lower(), head):
+                    yield Member(suffix, content)
+                else:
+                    content.read()  # an unreadable member is an error, whatever it holds
+                    self._skip(suffix, "it is not XML")
+            elif depth >= budget.limits.archive_depth:
+                raise LimitError(
+                    f"{name} data is inside {depth} levels of compression and archives: raise limits.archive_depth"
+                )
+            elif name in ("tar", "zip"):
+                entries = tar_entries(content, budget) if name == "tar" else self._zip(content, depth)
+                yield from self._archive(suffix, entries, depth + 1)
+            else:
+                yield from self._unpack(suffix, Stream(budget.charge(decompress(name, content))), depth + 1)
+        except DocumentError as error:
+            yield _failed(suffix, error)
+
+    def _zip(self, content: Stream, depth: int) -> Iterator[Entry]:
+        if depth == 0 and self._file.seekable():
+            self._budget.packed = self._file.seek(0, os.SEEK_END)
+            yield from zip_entries(self._file, self._budget)
+            return
+        with tempfile.SpooledTemporaryFile(_SPOOL_BYTES) as copy:
+            for data in chunks(content.read):
+                copy.write(data)
+            yield from zip_entries(copy, self._budget)
+
+    def _archive(self, suffix: str, entries: Iterable[Entry], depth: int) -> Iterator[Member]:
+        seen: Counter[str] = Counter()
+        for path, content in entries:
+            steps = [step for step in path[:_PATH_CHARACTERS].split("/") if step not in ("", ".")]
+            member = first = f"{suffix}!/{'/'.join(steps)}"
+            while member in seen:
+                seen[first] += 1
+                member = f"{first}~{seen[first]}"
+            seen[member] += 1
+            if content is None:
+                self._skip(member, "it is a link or a device")
+            elif any(step == "__MACOSX" or (step.startswith(".") and step != "..") for step in steps):
+                self._skip(member, "it is hidden, or macOS metadata")
+            else:
+                yield from self._unpack(member, content, depth)
+            if self._budget.exceeded is not None:
+                raise self._budget.exceeded
+
+    def _skip(self, suffix: str, reason: str) -> None:
+        self._skipped = True
+        self._on_skip(suffix, reason)
+
+
+def _is_xml(name: str, head: bytes) -> bool:
+    """Whether a member is meant to be XML, so that it is an error if it is not."""
+    return name.endswith(".xml") or (_MARKUP.match(head) is not None and not name.endswith(_OTHER_MARKUP))
+
+
+def _failed(suffix: str, error: DocumentError) -> Member:
+    return Member(suffix, Stream((), error))

@@ -1,0 +1,115 @@
+"""Byte streams that are read once, and the budget for what one file may unpack to."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from sardonyx.errors import DocumentError, LimitError, MissingPayloadError
+from sardonyx.settings import Limits
+
+__all__ = ["CHUNK_BYTES", "Budget", "Stream", "chunks", "format_errors", "unreadable"]
+
+CHUNK_BYTES = 64 * 1024
+_RATIO_FLOOR_BYTES = 256 * 1024 * 1024
+"""`Limits.unpacked_ratio` does not apply below this size."""
+
+
+class Stream:
+    """Chunks of bytes as a file. An error is raised after the bytes before it, and again by every later read."""
+
+    closed = False  # pyarrow asks for it
+
+    def __init__(self, source: Iterable[bytes], error: DocumentError | None = None) -> None:
+        self._chunks = iter(source)
+        self._buffer = b""
+        self._error = error
+
+    def peek(self, size: int) -> bytes:
+        """The next `size` bytes, without consuming them; fewer before the end or an error."""
+        try:
+            while len(self._buffer) < size:
+                self._buffer += next(self._chunks)
+        except StopIteration:
+            pass
+        except DocumentError as error:
+            self._error = error
+        return self._buffer[:size]
+
+    def read(self, size: int = CHUNK_BYTES) -> bytes:
+        """At most `size` bytes; none only at the end."""
+        if not self.peek(1) and self._error is not None:
+            raise self._error
+        data, self._buffer = self._buffer[:size], self._buffer[size:]
+        return data
+
+    def read_fully(self, size: int) -> bytes:
+        """`size` bytes; fewer only at the end."""
+        parts = []
+        while size > 0 and (data := self.read(size)):
+            parts.append(data)
+            size -= len(data)
+        return b"".join(parts)
+
+    def close(self) -> None:
+        """Nothing: the file belongs to whoever opened it."""
+
+
+def chunks(read: Callable[[int], bytes], size: int = CHUNK_BYTES) -> Iterator[bytes]:
+    """What `read` returns until the end of its file."""
+    while data := read(size):
+        yield data
+
+
+def unreadable(message: str) -> DocumentError:
+    """The error for a file or member whose bytes cannot be obtained."""
+    return MissingPayloadError(message, kind="source")
+
+
+@contextmanager
+def format_errors(name: str) -> Iterator[None]:
+    """Turn what the library of a format raises for bad data into a `DocumentError`."""
+    try:
+        yield
+    except EOFError:
+        raise unreadable(f"the {name} data is truncated") from None
+    except (NotImplementedError, ImportError) as error:
+        raise unreadable(f"the {name} data cannot be read by this Python: {error}") from None
+    except (DocumentError, MemoryError):
+        raise
+    except Exception as error:  # besides their own errors, they raise `IndexError`, `struct.error` and many others
+        raise unreadable(f"the {name} data is truncated or corrupt: {error}") from None
+
+
+@dataclass(slots=True)
+class Budget:
+    """What one file has unpacked to, at all levels of nesting together."""
+
+    limits: Limits
+    packed: int = 0
+    unpacked: int = 0
+    members: int = 0
+    exceeded: LimitError | None = None
+    """Once it is set, nothing more of the file is read."""
+
+    def charge(self, source: Iterable[bytes]) -> Iterator[bytes]:
+        """Count chunks as unpacked bytes."""
+        for data in source:
+            self.unpacked += len(data)
+            self.check()
+            yield data
+
+    def check(self, size: int = 0, members: int = 0) -> None:
+        """Raise `LimitError` unless there is room for so many more bytes and members."""
+        limits, size = self.limits, self.unpacked + size
+        if self.members + members > limits.archive_members:
+            message = f"has more than {limits.archive_members:,} members: raise limits.archive_members"
+        elif size > limits.unpacked_bytes:
+            message = f"unpacks to more than {limits.unpacked_bytes:,} bytes: raise limits.unpacked_bytes"
+        elif size > max(_RATIO_FLOOR_BYTES, self.packed * limits.unpacked_ratio):
+            message = f"unpacks to more than {limits.unpacked_ratio:,} times its size: raise limits.unpacked_ratio"
+        else:
+            return
+        self.exceeded = LimitError(f"the file {message} if you trust it")
+        raise self.exceeded

@@ -1,0 +1,76 @@
+//! Which elements are records.
+
+use super::Element;
+
+/// Which elements a [`super::Splitter`] cuts out.
+#[derive(Debug)]
+pub struct Selection(Rule);
+
+#[derive(Debug)]
+enum Rule {
+    Paths(Vec<Path>),
+    Offsets(Vec<u64>),
+}
+
+#[derive(Debug)]
+struct Path {
+    absolute: bool,
+    steps: Vec<String>,
+}
+
+/// A pattern: paths separated by `|`, of steps separated by `/`. A path that starts with `/` starts at a document
+/// element. A step is `*`, a qualified name as written, a local name whatever the prefix, or `{uri}local`.
+impl From<&str> for Selection {
+    fn from(pattern: &str) -> Self {
+        let paths = separated(pattern, '|').map(|path| Path {
+            absolute: path.starts_with('/') && !path.starts_with("//"),
+            steps: separated(path.trim_start_matches('/'), '/').map(String::from).collect(),
+        });
+        Selection(Rule::Paths(paths.collect()))
+    }
+}
+
+/// The elements whose start tags are at these offsets of the decoded source.
+impl From<Vec<u64>> for Selection {
+    fn from(mut offsets: Vec<u64>) -> Self {
+        offsets.sort_unstable();
+        Selection(Rule::Offsets(offsets))
+    }
+}
+
+impl Selection {
+    /// Whether the last of the open elements, which starts at `offset`, is a record.
+    pub(super) fn selects(&self, open: &[Element], offset: u64) -> bool {
+        match &self.0 {
+            Rule::Offsets(offsets) => offsets.binary_search(&offset).is_ok(),
+            Rule::Paths(paths) => paths.iter().any(|path| {
+                let Some(above) = open.len().checked_sub(path.steps.len()) else { return false };
+                (above == 0 || !path.absolute)
+                    && path.steps.iter().enumerate().all(|(at, step)| matches(step, &open[..=above + at]))
+            }),
+        }
+    }
+}
+
+/// Whether a step names the last of the open elements.
+fn matches(step: &str, open: &[Element]) -> bool {
+    let Some(Element { name, .. }) = open.last() else { return false };
+    let (prefix, local) = name.rsplit_once(':').unwrap_or(("", name));
+    match step.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+        None => step == "*" || step == local || step == &**name,
+        Some((uri, wanted)) => {
+            (wanted == "*" || wanted == local)
+                && open.iter().rev().find_map(|element| element.declarations.uri(prefix)).unwrap_or("") == uri
+        }
+    }
+}
+
+/// Splits at the separators that are outside braces.
+fn separated(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    let mut in_uri = false;
+    let separates = move |character: char| {
+        in_uri = character == '{' || (in_uri && character != '}');
+        character == separator && !in_uri
+    };
+    text.split(separates).map(str::trim)
+}

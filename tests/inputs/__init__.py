@@ -1,0 +1,1 @@
+"""Tests of `sardonyx.inputs`: from bytes to documents."""
