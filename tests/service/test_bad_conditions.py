@@ -120,13 +120,10 @@ def test_an_endpoint_goes_while_somebody_uses_it(opened: Open, monkeypatch: pyte
                     await endpoints.remove(service, "e")
             service.register(Subscription("a", "/a"))
             await endpoints.remove(service, "e")
-            with monkeypatch.context() as patch:
-                # It was removed after this was asked.
-                patch.setattr(service, "_check", lambda _: None)
-                with pytest.raises(InvalidFieldError, match="no endpoint 'e'"):
-                    service.register(Subscription("a", "/b"), Delivery(endpoint="e"))
-                with pytest.raises(InvalidFieldError, match="no endpoint 'e'"):
-                    service.register_many([("b", "/b")], Delivery(endpoint="e"))
+            with pytest.raises(InvalidFieldError, match="no endpoint 'e'"):
+                service.register(Subscription("a", "/b"), Delivery(endpoint="e"))
+            with pytest.raises(InvalidFieldError, match="no endpoint 'e'"):
+                service.register_many([("b", "/b")], Delivery(endpoint="e"))
             assert [each.subscription.query for each in service.subscriptions()] == ["/a"]
             assert (await service.publish(Document("1", "<b/>"))).subscriptions == ()
 

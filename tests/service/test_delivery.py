@@ -356,7 +356,7 @@ def test_an_endpoint_that_was_changed(opened: Open, monkeypatch: pytest.MonkeyPa
 
 def test_what_was_promised_is_delivered(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also when the subscription goes before its notifications are written; the same id in two streams is two names."""
-    monkeypatch.setattr("sardonyx.store.batches.MANY", 1)
+    monkeypatch.setattr("sardonyx.store.notifications.MANY", 1)
 
     async def run() -> None:
         async with opened() as service, receiving() as receiver:

@@ -9,7 +9,7 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.errors import CycleError
-from sardonyx.service import publishing
+from sardonyx.store import publishing
 from tests.service.conftest import make
 
 SHIPPED = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //ship->s[sku->b]"
@@ -99,7 +99,7 @@ def test_a_document_that_was_not_written_comes_again(tmp_path: Path, monkeypatch
         service.register(Subscription("shipped", SHIPPED, "xscl"))
         await service.publish(order("o1", "A"))
         with monkeypatch.context() as broken:
-            broken.setattr(publishing, "write_news", fail)
+            broken.setattr(publishing, "write_letters", fail)
             with pytest.raises(OSError, match="the disk is full"):
                 await service.publish(ship("s1", "A"))
         assert (await service.publish(ship("s1", "A"))).subscriptions == ("shipped",)
@@ -115,7 +115,7 @@ def test_the_database_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         service = make(tmp_path)
         service.register(Subscription("shipped", SHIPPED, "xscl"))
         with monkeypatch.context() as broken:
-            broken.setattr(publishing, "write_news", lambda *_: 1 / 0)
+            broken.setattr(publishing, "write_letters", lambda *_: 1 / 0)
             broken.setattr(service.joins, "_last", lambda: 1 / 0)
             with pytest.raises(ZeroDivisionError):
                 await service.publish(order("o1", "A"))

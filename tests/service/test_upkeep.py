@@ -269,7 +269,7 @@ def test_a_gap_reaches_to_the_last_one(opened: Open) -> None:
 
 def test_a_notice_that_very_many_get(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """The subscription that it is about gets it once, even if it asks for it like all others."""
-    monkeypatch.setattr("sardonyx.store.batches.MANY", 1)
+    monkeypatch.setattr("sardonyx.store.notifications.MANY", 1)
 
     async def run() -> None:
         clock = SimulatedClock()

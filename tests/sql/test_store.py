@@ -35,7 +35,7 @@ def test_registering_reports_as_a_broker_does(store: Store, tmp_path: Path) -> N
 
 def test_results_that_are_large_together(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A database takes no text of more than a gigabyte, here of 50,000 bytes; all results together may have more."""
-    monkeypatch.setattr("sardonyx.store.documents._TEXT_CHARACTERS", 10_000, raising=False)
+    monkeypatch.setattr("sardonyx.store.notifications._TEXT_CHARACTERS", 10_000)
     with Store(tmp_path / "store.db") as store:
         store.engine.dispose()
 

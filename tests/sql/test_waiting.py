@@ -83,7 +83,7 @@ def test_an_interrupted_batch_goes_on(store: Store, monkeypatch: pytest.MonkeyPa
     store.register_many([("a", "/a")], delay=SOON)
     store.publish([Document(str(number), "<a/>") for number in range(10)], store.broker())
     monkeypatch.setattr(waiting, "_DOCUMENTS", 3)
-    write, calls = waiting.write_news, []
+    write, calls = waiting.write_letters, []
 
     def fail(*arguments: object) -> None:
         calls.append(arguments)
@@ -91,7 +91,7 @@ def test_an_interrupted_batch_goes_on(store: Store, monkeypatch: pytest.MonkeyPa
         if len(calls) == 2:
             raise ZeroDivisionError
 
-    monkeypatch.setattr(waiting, "write_news", fail)
+    monkeypatch.setattr(waiting, "write_letters", fail)
     with pytest.raises(ZeroDivisionError):
         match_waiting(store)
     assert len(told(store)) == 3

@@ -14,7 +14,7 @@ from sardonyx.store.catalog import Catalog
 from sardonyx.store.components import INSTALLATION
 from sardonyx.store.horizon import Horizon, check_sequence
 from sardonyx.store.namespace import identifier
-from sardonyx.store.store import as_notification
+from sardonyx.store.notifications import as_notification
 
 __all__ = ["START", "Position", "check_listening", "listen"]
 

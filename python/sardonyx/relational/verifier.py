@@ -11,7 +11,7 @@ from sardonyx.relational.databases import Reader
 from sardonyx.relational.filters import Integers
 from sardonyx.reports import MatchReport
 from sardonyx.settings import BrokerSettings
-from sardonyx.store.store import CHANGED
+from sardonyx.store.changes import CHANGED
 
 __all__ = ["Verifier"]
 

@@ -13,7 +13,6 @@ from datetime import datetime, timedelta
 from typing import Any
 from xml.sax.saxutils import escape, quoteattr
 
-from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import (
     DocumentError,
@@ -41,12 +40,13 @@ from sardonyx.service.publishing import Publisher
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import batches, match_waiting, search
+from sardonyx.store import match_waiting, notifications, search
 from sardonyx.store.claim import Claim
 from sardonyx.store.counting import NOTICES, count_matches
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
+from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Service"]
@@ -217,24 +217,13 @@ class Service(Queries):
         Raises `SubscriptionError` with line and column. Warns of a filter that no stored document matches.
         """
         subscription = self.population.complete(subscription)
-        self._check(wishes or Wishes())
         known = self.subscription(subscription.subscription_id)
         if known is not None and known.is_the_same(subscription, wishes or Wishes(), delay):
             return Registered(subscription.subscription_id, self.population.index.version, is_new=False)
-        report = self.store.register_many([subscription], delay=delay, delivery=wishes, judge=self._judge)
+        report = self._registration(wishes, delay).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self._refresh("xscl" in (subscription.language, known and known.subscription.language))
-        unfit = self.population.refused.pop(subscription.subscription_id, None)
-        reason = self._missing_endpoint(wishes) if unfit is None else _error(unfit)
-        if reason is not None:
-            self.store.unregister(subscription.subscription_id)
-            if known is not None:
-                # What was there before stays.
-                former = None if known.delay_seconds is None else timedelta(seconds=known.delay_seconds)
-                self.store.register_many([known.subscription], delay=former, delivery=known.wishes)
-            self.population.refresh()
-            raise reason
         area = None if wishes is None else wishes.area
         lag = self.population.update_database()
         warnings = (*report.warnings, *lag, *backtesting.warnings(self, subscription, area, self.profile))
@@ -261,46 +250,15 @@ class Service(Queries):
 
         Those that are refused are in the report, and stop nothing.
         """
-        self._check(wishes or Wishes())
-        # Those that others registered stay in the store, even if this process cannot match them.
-        self.population.refresh()
-        self.population.refused = {}
-        report = self.store.register_many(
-            subscriptions, defaults=defaults, delay=delay, delivery=wishes, part_rows=_PART_ROWS, judge=self._judge
-        )
+        report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS)
         self._refresh(True)
-        unfit = self.population.refused
-        self.population.refused = {}
-        if unfit:
-            self.store.unregister(unfit)
-            self.population.refresh()
-        reason = self._missing_endpoint(wishes)
-        if wishes is not None and reason is not None:
-            self.store.unregister(self.users_of(wishes.endpoint))
-            self.population.refresh()
-            raise reason
-        report = replace(report, warnings=(*report.warnings, *self.population.update_database()))
-        return replace(report, registered=report.registered - len(unfit), refused=(*report.refused, *unfit.values()))
+        return replace(report, warnings=(*report.warnings, *self.population.update_database()))
 
-    def _judge(self) -> _core.Index:
-        """An index that refuses what this service cannot match: beyond its limits, or in a circle with other joins."""
-        broker = Broker(self.settings.broker)
-        if self.joins.is_used:
-            broker.register_many(self.all_joins())
-        return broker.index
-
-    def _check(self, wishes: Wishes) -> None:
-        if wishes.area is not None:
+    def _registration(self, wishes: Wishes | None, delay: timedelta | None) -> Registration:
+        if wishes is not None and wishes.area is not None:
             read_area(wishes.area)
-        reason = self._missing_endpoint(wishes)
-        if reason is not None:
-            raise reason
-
-    def _missing_endpoint(self, wishes: Wishes | None) -> InvalidFieldError | None:
-        """The error for an endpoint that is not there; somebody may remove it at any moment."""
-        if wishes is None or wishes.endpoint is None or self.endpoint(wishes.endpoint) is not None:
-            return None
-        return InvalidFieldError(f"there is no endpoint {wishes.endpoint!r}")
+        policy = RegistrationPolicy(lambda: Broker(self.settings.broker).index, checks_references=True)
+        return Registration(self.store, policy, wishes, delay)
 
     def unregister(self, subscription_id: str) -> None:
         """Remove a subscription. Raises `UnknownSubscriptionError`."""
@@ -356,7 +314,7 @@ class Service(Queries):
 
     async def write_batches(self) -> None:
         """Make rows of the notifications of documents that very many subscriptions match."""
-        while await asyncio.to_thread(batches.write_next, self.store):
+        while await asyncio.to_thread(notifications.flush_next, self.store):
             self.log.look()
 
     async def match_waiting(self) -> None:

@@ -1,33 +1,15 @@
-"""Documents and what is said of them, written into a store."""
+"""Writes documents and their dead letters."""
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from collections.abc import Iterator, Sequence
 
 import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
-from sardonyx.model import DeadLetter, Document, Notification, in_utc
+from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
-
-__all__ = [
-    "LONGEST_NAME",
-    "Match",
-    "as_bytes",
-    "is_storable",
-    "key",
-    "let_wait",
-    "match_here",
-    "refusal",
-    "runs",
-    "stored",
-    "write_documents",
-    "write_news",
-]
 
 LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
@@ -43,49 +25,9 @@ _INSERT_DOCUMENT = {
     .returning(tables.document.c.number, tables.document.c.document_id)
     for name, insert in (("sqlite", sqlite.insert), ("postgresql", postgresql.insert))
 }
-_INSERT_WITH_ENDPOINT = sa.insert(tables.notification)
-
-# All notifications of a transaction in one statement: after each one, other threads may take the interpreter.
-_INSERT_NOTIFICATIONS = {
-    "sqlite": """
-INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
-SELECT
-    json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]'), json_extract(value, '$[3]'),
-    json_extract(value, '$[4]'), (
-        SELECT s.endpoint FROM subscription AS s INDEXED BY subscription_delivered
-        WHERE s.subscription_id = json_extract(value, '$[2]') AND s.endpoint IS NOT NULL
-    )
-FROM json_each(?)
-""",
-    "postgresql": """
-INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
-SELECT (value ->> 0)::bigint, value ->> 1, value ->> 2, value ->> 3, value ->> 4, (
-    SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = value ->> 2 AND s.endpoint IS NOT NULL
-)
-FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER BY place
-""",
-}
-
-_TEXT_CHARACTERS = 50_000_000
-"""So much is written in one statement: databases take a gigabyte at most, and JSON may need six bytes for each."""
 
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
-
-
-class Match(NamedTuple):
-    """A `Notification` whose name follows from its ids, and is not made before somebody reads it."""
-
-    document_id: str
-    """The document."""
-    subscription_id: str
-    """The subscription."""
-    result: str | None = None
-    """What a transformation made."""
-    notification_id: None = None
-    """Not made."""
-    documents: tuple[str, ...] = ()
-    """None: it is not of a join."""
 
 
 def is_storable(name: str) -> bool:
@@ -144,24 +86,12 @@ def stored(connection: sa.Connection, documents: Sequence[Document]) -> set[tupl
     return found
 
 
-def match_here(connection: sa.Connection) -> None:
-    """Say that this process matches the documents that it writes in this transaction.
-
-    Otherwise a PostgreSQL that matches by itself would do it again.
-    """
-    if connection.dialect.name == "postgresql":
-        connection.exec_driver_sql(
-            "SELECT set_config('sardonyx.is_publishing', 'yes', true), "
-            "set_config('sardonyx.publishing_schema', current_schema(), true)"
-        )
-
-
 def write_documents(
     connection: sa.Connection, documents: Sequence[Document]
-) -> tuple[Mapping[str, int], int, list[DeadLetter]]:
-    """Write documents; the numbers of the new ones by id, how many were there already, and which of those differ."""
+) -> tuple[dict[str, int], dict[str, int], list[DeadLetter]]:
+    """Write documents; returns the numbers of new ones and of duplicates, by id, and a letter for each conflict."""
     if not documents:
-        return {}, 0, []
+        return {}, {}, []
     table = tables.document
     rows = [
         {
@@ -174,14 +104,14 @@ def write_documents(
     ]
     written = connection.execute(_INSERT_DOCUMENT[connection.dialect.name], rows)
     numbers = {name: number for number, name in written}
-    repeated, differing = 0, []
+    repeated, differing = {}, []
     for row in rows:
         if row["document_id"] not in numbers:
             same = (table.c.stream == row["stream"]) & (table.c.document_id == row["document_id"])
-            if connection.scalar(sa.select(table.c.payload).where(same)) == row["payload"]:
-                repeated += 1
+            name = str(row["document_id"])
+            if number := connection.scalar(sa.select(table.c.number).where(same, table.c.payload == row["payload"])):
+                repeated[name] = number
             else:
-                name = str(row["document_id"])
                 message = f"the store has another document {name!r} in this stream; this one was not stored"
                 differing.append(DeadLetter("document_differs", message, document_id=name))
     return numbers, repeated, differing
@@ -200,76 +130,29 @@ def as_bytes(payload: bytes | str | None) -> bytes:
     return payload or b""
 
 
-def write_news(
-    connection: sa.Connection,
-    notifications: Sequence[tuple[int | None, Notification | Match]],
-    letters: Sequence[tuple[int | None, DeadLetter]],
-    endpoints: Sequence[str | None] | None = None,
-) -> None:
-    """Write notifications and dead letters, each with the number of its document.
-
-    `endpoints` has for each notification where it is delivered; by default that is where its subscription says now.
-    """
-    if notifications and endpoints is None:
-        rows = [
-            (number, news.document_id, news.subscription_id, news.result, news.notification_id)
-            for number, news in notifications
-        ]
-        for part in _parts(rows):
-            connection.exec_driver_sql(_INSERT_NOTIFICATIONS[connection.dialect.name], (json.dumps(part),))
-    elif notifications:
-        given = [
-            {
-                "notification_id": news.notification_id,
-                "document": number,
-                "document_id": news.document_id,
-                "subscription_id": news.subscription_id,
-                "result": news.result,
-                "endpoint": endpoint,
-            }
-            for (number, news), endpoint in zip(notifications, endpoints or (), strict=True)
-        ]
-        connection.execute(_INSERT_WITH_ENDPOINT, given)
+def write_letters(connection: sa.Connection, letters: Sequence[tuple[int | None, DeadLetter]]) -> None:
+    """Write dead letters, each with the number of its document."""
     if letters:
-        faults = [
-            {
-                "document": number,
-                "subscription_id": letter.subscription_id,
-                "kind": letter.kind,
-                "message": letter.message,
-                "line": letter.line,
-                "column": letter.column,
-            }
-            for number, letter in letters
-        ]
-        connection.execute(sa.insert(tables.dead_letter), faults)
+        rows = [{"document": number, **_letter_row(letter)} for number, letter in letters]
+        connection.execute(sa.insert(tables.dead_letter), rows)
 
 
-def _parts(rows: Sequence[tuple[int | None, str, str, str | None, str | None]]) -> Iterator[Sequence[object]]:
-    """Rows of notifications, as many together as one statement may have."""
-    start = size = 0
-    for end, (_, document_id, subscription_id, result, _) in enumerate(rows, 1):
-        size += len(document_id) + len(subscription_id) + len(result or "")
-        if size > _TEXT_CHARACTERS:
-            yield rows[start:end]
-            start, size = end, 0
-    if start < len(rows):
-        yield rows[start:]
+def _letter_row(letter: DeadLetter) -> dict[str, object]:
+    return {name: getattr(letter, name) for name in ("subscription_id", "kind", "message", "line", "column")}
 
 
-def let_wait(connection: sa.Connection, numbers: Iterable[int], first_version: int, last_version: int) -> None:
-    """Keep new documents for the subscriptions with a delay, if there are any.
-
-    They were matched for the others with the subscriptions of some version between the two.
-    """
-    delays = [
-        connection.scalar(sa.select(sa.func.min(table.c.delay_seconds)).where(table.c.delay_seconds.is_not(None)))
-        for table in (tables.subscription, tables.former_subscription)
-    ]
-    known = [delay for delay in delays if delay is not None]
-    versions = {"first_version": first_version, "last_version": last_version}
-    if known:
-        due_at = datetime.now(UTC) + timedelta(seconds=min(known))
-        rows = [{"document": number, "due_at": due_at, **versions} for number in numbers]
-        if rows:
-            connection.execute(sa.insert(tables.waiting_document), rows)
+def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter) -> int:
+    """Write the dead letter of a document that is not stored, once however often it comes; returns its number."""
+    table = tables.dead_letter
+    payload = (
+        document.payload.encode("utf-8", "surrogatepass") if isinstance(document.payload, str) else document.payload
+    )
+    row = {
+        **_letter_row(letter),
+        "document_id": None if refusal(document) else document.document_id,
+        "stream": None if refusal(document) else document.stream or "",
+        "payload": payload,
+    }
+    same = sa.select(table.c.number).where(*(table.c[name].is_not_distinct_from(value) for name, value in row.items()))
+    known = connection.scalar(same.limit(1)) if row["document_id"] is not None else None
+    return known or int(connection.execute(sa.insert(table).values(row).returning(table.c.number)).scalar_one())

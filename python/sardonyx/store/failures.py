@@ -25,3 +25,8 @@ def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "unavai
 
     is_lost = error.connection_invalidated or isinstance(cause, psycopg.OperationalError)
     return "unavailable" if is_lost or code.startswith("SQLITE_BUSY") else None
+
+
+def is_disconnect(error: BaseException) -> bool:
+    """Whether the connection was lost, so that a new one may succeed."""
+    return isinstance(error, exc.DBAPIError) and error.connection_invalidated

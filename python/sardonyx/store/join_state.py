@@ -107,14 +107,7 @@ class JoinMemory:
     def _replay(self, after: int) -> None:
         """Let joins meet the documents behind a number again; what they found then is in the store."""
         while True:
-            columns = (
-                _document.number,
-                _document.document_id,
-                _document.payload,
-                _document.stream,
-                _document.timestamp,
-            )
-            asked = sa.select(*columns).where(_document.number > after).order_by(_document.number).limit(_AT_A_TIME)
+            asked = tables.document.select().where(_document.number > after).order_by("number").limit(_AT_A_TIME)
             with self._store.reading() as connection:
                 rows = connection.execute(asked).all()
             if not rows:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 
 from sardonyx.model import DeadLetter, Subscription
-from sardonyx.store import Delivery
+from sardonyx.store.subscriptions import Delivery
 
 __all__ = [
     "Attempt",

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import threading
 import warnings
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
+from sardonyx.store.changes import load, read_areas, read_changes
 from sardonyx.store.store import Store
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
@@ -23,7 +25,8 @@ class SavedIndex:
 
     `folder` holds one index file for each store. Opening loads it, if it is there, and applies the later changes.
     Remove the file when you restore the store from a backup: a file that is newer than the store is noticed, but not
-    once the store has had as many changes again.
+    once the store has had as many changes again. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for
+    one that has none any more) before the broker matches them. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -36,7 +39,15 @@ class SavedIndex:
     (['1', '2'], ['2'])
     """
 
-    def __init__(self, store: Store, folder: str | os.PathLike[str], settings: BrokerSettings | None = None) -> None:
+    def __init__(
+        self,
+        store: Store,
+        folder: str | os.PathLike[str],
+        settings: BrokerSettings | None = None,
+        *,
+        on_areas: Callable[[Mapping[str, str | None]], None] | None = None,
+    ) -> None:
+        self._on_areas, self._has_areas = on_areas, False
         self._store = store
         self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
@@ -66,15 +77,13 @@ class SavedIndex:
 
     def refresh(self) -> int:
         """Apply what changed in the store; returns the version that the broker now has."""
-        with self._changing, self._store.changes(self.version) as changes:
+        with self._changing, self._store.reading() as connection, read_changes(connection, self.version) as changes:
             if changes.unregistered:
                 self.broker.unregister(name for _, name in changes.unregistered)
-            for table in changes.registered:
-                refused = self.broker.register_many(table.drop_columns(["number"])).refused
-                if refused:
-                    # The broker would keep the former queries of these.
-                    self.broker.unregister(str(letter.subscription_id) for letter in refused)
-                    self.refused += refused
+            if self._on_areas and (areas := read_areas(connection, self.version if self._has_areas else None)):
+                self._on_areas(areas)
+                self._has_areas = True
+            self.refused += load(self.broker, changes.registered)
             self.version = changes.version
         return self.version
 

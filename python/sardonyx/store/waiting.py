@@ -2,34 +2,40 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
+import pyarrow as pa
 import sqlalchemy as sa
 
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
-from sardonyx.store import bulk, tables
-from sardonyx.store.documents import write_news
-from sardonyx.store.store import Store
+from sardonyx.store import tables
+from sardonyx.store.changes import as_tables, load
+from sardonyx.store.database import Database, version_of
+from sardonyx.store.documents import write_letters
+from sardonyx.store.matching import Select
+from sardonyx.store.notifications import append
 from sardonyx.subscriptions.tabular import SCHEMA
 
-__all__ = ["match_waiting"]
+__all__ = ["let_wait", "match_waiting"]
 
 _DOCUMENTS = 1000
 """Documents that are matched in one transaction."""
-_ROWS = 100_000
-"""Subscriptions that are read at a time."""
 _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
-
-_log = logging.getLogger("sardonyx")
+_DELAYED = pa.schema([*SCHEMA, ("version", pa.int64()), ("until_version", pa.int64()), ("endpoint", pa.string())])
+_SHORTEST = """
+SELECT min(delay) FROM (
+    SELECT min(delay_seconds) AS delay FROM subscription WHERE delay_seconds IS NOT NULL
+    UNION ALL SELECT min(delay_seconds) FROM former_subscription
+) AS delays
+"""
 
 
 class _Delayed(NamedTuple):
@@ -49,11 +55,17 @@ class _Waiting(NamedTuple):
     last_version: int
 
 
-Select = Callable[[Document, Sequence[str]], Sequence[str]]
-"""Chooses among the subscriptions that a document satisfies those that are notified."""
+def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int) -> None:
+    """Keep new documents for delayed subscriptions, if there are any; the others matched as of a version or later."""
+    if numbers and (delay := connection.exec_driver_sql(_SHORTEST).scalar()) is not None:
+        due_at = datetime.now(UTC) + timedelta(seconds=delay)
+        row = {"due_at": due_at, "first_version": first_version, "last_version": version_of(connection)}
+        connection.execute(sa.insert(tables.waiting_document), [{"document": number, **row} for number in numbers])
 
 
-def match_waiting(store: Store, select: Select | None = None, settings: BrokerSettings | None = None) -> PublishReport:
+def match_waiting(
+    store: Database, select: Select | None = None, settings: BrokerSettings | None = None
+) -> PublishReport:
     """Make the notifications of subscriptions with a delay, for all documents since the last time.
 
     Does nothing while no document has waited for the shortest delay yet, so it may be called often, and by several
@@ -61,7 +73,7 @@ def match_waiting(store: Store, select: Select | None = None, settings: BrokerSe
     was changed or removed meanwhile, the documents before count as well. If it is interrupted, the next call goes on.
     With `select` only the subscriptions that it chooses are notified. `settings` are those of the broker that matches.
 
-    >>> from sardonyx import Broker
+    >>> from sardonyx.store import Store
     >>> with Store() as store:
     ...     _ = store.register_many([("big", "/order[@total > 100]")], delay=timedelta(microseconds=1))
     ...     at_once = store.publish([Document("m1", "<order total='250'/>")], store.broker())
@@ -118,19 +130,15 @@ def _subscriptions(
         ).where(former.until_version > since),
     )
     broker, delayed = Broker(settings), list[_Delayed]()
-    with connection.execution_options(yield_per=_ROWS).execute(asked) as found:
-        for part in found.partitions():
-            first = len(delayed)
-            delayed += [_Delayed(name, version, until, endpoint) for name, *_, version, until, endpoint in part]
-            rows = [(str(first + place), *fields[1:-3]) for place, fields in enumerate(part)]
-            for letter in broker.register_many(bulk.as_table(rows, SCHEMA)).refused:
-                name = delayed[int(letter.subscription_id or 0)].subscription_id
-                _log.warning("a subscription is not matched: %s", replace(letter, subscription_id=name))
+    for table in as_tables(connection, asked, _DELAYED):
+        places = pa.array(range(len(delayed), len(delayed) + table.num_rows)).cast(pa.string())
+        delayed.extend(map(_Delayed, *(table[name].to_pylist() for name in _Delayed._fields)))
+        load(broker, [table.set_column(0, "subscription_id", places)], lambda place: delayed[int(place)][0])
     return broker, delayed
 
 
 def _match(
-    store: Store, rows: Sequence[_Waiting], broker: Broker, delayed: Sequence[_Delayed], select: Select | None
+    store: Database, rows: Sequence[_Waiting], broker: Broker, delayed: Sequence[_Delayed], select: Select | None
 ) -> PublishReport:
     """Match some documents, and write what is found while they cease to wait: both or neither."""
     waits = {row.document: row for row in rows}
@@ -176,7 +184,9 @@ def _match(
             if number in own and _was_in_force(subscription, waits[number]):
                 given = replace(letter, document_id=names[number], subscription_id=subscription.subscription_id)
                 letters.append((number, given))
-        write_news(connection, news, letters, [endpoints[number, each.subscription_id] for number, each in news])
+        written = [(at, each.document_id, each.subscription_id, each.result, each.notification_id) for at, each in news]
+        append(connection, written, [endpoints[number, each.subscription_id] for number, each in news])
+        write_letters(connection, letters)
     return PublishReport(tuple(each for _, each in news), tuple(each for _, each in letters), len(own))
 
 

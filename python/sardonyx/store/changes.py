@@ -1,0 +1,86 @@
+"""Reads what changed in the subscriptions, and loads such rows into a broker."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+
+import pyarrow as pa
+import sqlalchemy as sa
+
+from sardonyx.broker import Broker
+from sardonyx.model import DeadLetter
+from sardonyx.store import bulk, tables
+from sardonyx.store.database import version_of
+from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
+
+ROWS = 100_000
+"""Subscriptions that are read or written at a time."""
+CHANGED = pa.schema([("number", pa.int64()), *SCHEMA])
+"""Columns of `Changes.registered`."""
+
+_log = logging.getLogger("sardonyx")
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """What happened to the subscriptions of a store since some version."""
+
+    version: int
+    """The version that these changes lead to."""
+    unregistered: Sequence[tuple[int, str]]
+    """Number and id of each subscription that was removed. An id may have been registered again."""
+    registered: Iterator[pa.Table]
+    """The subscriptions that are new or replaced: their `number`, and the columns of `tabular.SCHEMA`."""
+    delayed: Iterator[pa.Table]
+    """The same of those with a delay, to be read after `registered`. What was replaced or removed since, but still
+    counts for documents that wait, has its number in `former_subscription`, negative."""
+
+
+@contextmanager
+def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
+    """The changes after a version, in the connection's snapshot."""
+    known, gone, former = tables.subscription.c, tables.unregistered.c, tables.former_subscription.c
+    # Those with a delay are not there for whoever matches at once.
+    removed = sa.union_all(
+        sa.select(gone.subscription, gone.subscription_id).where(gone.version > since),
+        sa.select(known.number, known.subscription_id).where(known.version > since, known.delay_seconds.is_not(None)),
+    )
+    columns = [known[name] for name in CHANGED.names]
+    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None))
+    unregistered = [(number, name) for number, name in connection.execute(removed)] if since else []
+    delayed = sa.union_all(
+        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None)),
+        sa.select(-former.number, *(former[name] for name in FIELDS)).where(former.until_version > since),
+    )
+    with closing(as_tables(connection, current)) as registered, closing(as_tables(connection, delayed)) as waiting:
+        yield Changes(version_of(connection), unregistered, registered, waiting)
+
+
+def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | None]:
+    """All areas; or the area, or None, of each subscription that was registered or removed after a version."""
+    known, gone = tables.subscription.c, tables.unregistered.c
+    removed = () if since is None else connection.scalars(sa.select(gone.subscription_id).where(gone.version > since))
+    changed = known.area.is_not(None) if since is None else known.version > since
+    rows = sa.select(known.subscription_id, known.area).where(changed)
+    return dict.fromkeys(removed) | {row.subscription_id: row.area for row in connection.execute(rows)}
+
+
+def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:
+    """The result of a query, `ROWS` at a time."""
+    with connection.execute(query, execution_options={"yield_per": ROWS}) as rows:
+        for part in rows.partitions():
+            yield bulk.as_table(part, schema)
+
+
+def load(broker: Broker, rows: Iterable[pa.Table], stored_id: Callable[[str], str] = str) -> list[DeadLetter]:
+    """Register stored subscriptions; those that the broker refuses are logged, by their `stored_id`, and returned."""
+    refused = [letter for table in rows for letter in broker.register_many(table.select(FIELDS)).refused]
+    names = [str(letter.subscription_id) for letter in refused]
+    if names:
+        broker.unregister(names)  # it would keep their former queries
+    for name, letter in zip(names, refused, strict=True):
+        _log.warning("a subscription is not matched: %s", replace(letter, subscription_id=stored_id(name)))
+    return refused

@@ -1,0 +1,175 @@
+"""`Database`: the connections and transactions of a store."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, nullcontext
+from pathlib import Path
+from typing import Any, Self
+
+import sqlalchemy as sa
+
+from sardonyx.store import engines, tables
+from sardonyx.store.catalog import Catalog
+from sardonyx.store.components import INSTALLATION
+from sardonyx.store.schema import is_own_file, locate, migrate
+
+_FEW_PAGES = 500
+"""So many pages of SQLite's log are moved while others wait."""
+_ROUNDS = 5
+
+
+class Database:
+    """The base of `Store`: opens and migrates the database. Thread-safe."""
+
+    def __init__(
+        self,
+        url: str | os.PathLike[str] | None = None,
+        *,
+        schema: str | None = None,
+        precheck: Callable[[Catalog], object] | None = None,
+    ) -> None:
+        self._folder = None
+        if url is None:
+            self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")
+            url = Path(self._folder.name, "store.db")
+        self.engine = engines.create(os.fspath(url))
+        self._turns = Turns() if self.engine.dialect.name == "sqlite" else nullcontext()
+        try:
+            self.namespace = locate(self.engine, schema)
+            engines.confine(self.engine, self.namespace)
+            if precheck is not None:
+                with self.reading() as connection:
+                    precheck(Catalog.of(connection, self.namespace))
+            with self.writing() as connection:
+                if connection.dialect.name == "postgresql":
+                    # Whatever the default is: after waiting for another process, its tables must be visible.
+                    connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                migrate(connection, self.namespace)
+                is_ours = is_own_file(Catalog.of(connection, self.namespace))
+            if is_ours:
+                engines.enable_wal(self.engine)
+        except BaseException:
+            self.close()
+            raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close all connections, and remove a temporary store."""
+        self.engine.dispose()
+        if self._folder is not None:
+            self._folder.cleanup()
+
+    @contextmanager
+    def writing(self) -> Iterator[sa.Connection]:
+        """A connection in a transaction that may write; it is committed at the end, or rolled back by an error.
+
+        On SQLite only one can write. Threads that share the store take turns in the order in which they came.
+        """
+        with self._turns, self.engine.connect() as connection, connection.begin():
+            yield connection
+
+    @contextmanager
+    def reading(self) -> Iterator[sa.Connection]:
+        """A connection that sees the store as it is at this moment, whatever others write meanwhile."""
+        with self.engine.connect() as connection:
+            isolation = {} if connection.dialect.name == "sqlite" else {"isolation_level": "REPEATABLE READ"}
+            connection = connection.execution_options(reads=True, **isolation)
+            with connection.begin():
+                yield connection
+
+    def checkpoint(self) -> None:
+        """Move what was written from SQLite's log into the database, so that no writer has to; PostgreSQL does that.
+
+        Call it every second or so while much is written.
+        """
+        if self.engine.dialect.name != "sqlite":
+            return
+        with closing(self.engine.raw_connection()) as pooled:
+            connection: Any = pooled.driver_connection
+
+            def move() -> tuple[int, int]:
+                _, written, moved = connection.execute("PRAGMA wal_checkpoint").fetchone()
+                return written, moved
+
+            # Others write meanwhile. Once all is moved, they begin the log again.
+            _, before = move()
+            for _ in range(_ROUNDS):
+                written, moved = move()
+                if written - before < _FEW_PAGES:
+                    break
+                before = moved
+            with self._turns:
+                move()
+
+    def reusable_bytes(self) -> int:
+        """Room that deleted rows left in the file of SQLite; of PostgreSQL nobody knows it, so 0."""
+        if self.engine.dialect.name != "sqlite":
+            return 0
+        with self.reading() as connection:
+            free, size = (connection.exec_driver_sql(f"PRAGMA {each}") for each in ("freelist_count", "page_size"))
+            return int(free.scalar_one()) * int(size.scalar_one())
+
+    @property
+    def identity(self) -> str:
+        """What tells this store from all others."""
+        with self.reading() as connection:
+            return str(connection.scalar(sa.select(tables.store.c.identity)))
+
+    @property
+    def version(self) -> int:
+        """The number of the last change of the subscriptions."""
+        with self.reading() as connection:
+            return version_of(connection)
+
+
+def version_of(connection: sa.Connection) -> int:
+    """The number of the last change of the subscriptions, as a connection sees it."""
+    return int(connection.scalar(sa.select(tables.store.c.version)) or 0)
+
+
+def installation_lags(database: Database) -> bool:
+    """Whether PostgreSQL matches what others insert, and does so with earlier subscriptions."""
+    if database.engine.dialect.name != "postgresql":
+        return False
+    with database.reading() as connection:
+        catalog = Catalog.of(connection, database.namespace)
+        behind = "SELECT 1 FROM store WHERE version NOT IN (SELECT version FROM matching_state)"
+        return catalog.has(INSTALLATION) and bool(catalog.execute(behind))
+
+
+class Turns:
+    """A fair (FIFO) lock: with a plain one, a thread that reacquires it at once can starve the others."""
+
+    def __init__(self) -> None:
+        self._changing = threading.Lock()
+        self._is_held = False
+        self._waiting: deque[threading.Lock] = deque()
+
+    def __enter__(self) -> None:
+        """Wait for all who came before."""
+        with self._changing:
+            if not self._is_held:
+                self._is_held = True
+                return
+            own = threading.Lock()
+            own.acquire()
+            self._waiting.append(own)
+        own.acquire()
+
+    def __exit__(self, *_: object) -> None:
+        """Hand it to the next one."""
+        with self._changing:
+            if self._waiting:
+                self._waiting.popleft().release()
+            else:
+                self._is_held = False

@@ -1,0 +1,158 @@
+"""The publish transaction: deduplicate, match, select recipients, write, and keep documents for delayed matching."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import sqlalchemy as sa
+
+from sardonyx import errors
+from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.store import notifications, tables
+from sardonyx.store.database import Database
+from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
+from sardonyx.store.matching import Matches, Select
+from sardonyx.store.notifications import Row
+from sardonyx.store.records import Published
+from sardonyx.store.waiting import let_wait
+
+_UNREADABLE = {
+    kind
+    for cls in (
+        errors.NotWellFormedError,
+        errors.EncodingError,
+        errors.LimitError,
+        errors.DoctypeForbiddenError,
+        errors.UnreadEntityError,
+        errors.MissingPayloadError,
+    )
+    for kind in cls.kinds
+}
+"""Documents that nothing can be said about; joins refuse others, which filters have received."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublishPolicy:
+    """Where the callers of the transaction differ."""
+
+    quarantines: bool = False
+    """Whether a refused or malformed document is kept in its dead letter, which leaves its id free for a repair.
+    Otherwise a malformed document is stored like any other."""
+    answers_duplicates: bool = False
+    """Whether the recipients of a duplicate are looked up."""
+    select: Select = lambda _document, ids: ids
+    """Called once for each new document. Ids that it adds get a notification without a result."""
+
+
+@contextmanager
+def transaction(database: Database, policy: PublishPolicy, version: int, generation: int = 0) -> Iterator[Transaction]:
+    """Commits what is published in it, or nothing. The subscriptions that match are at least of this `version`."""
+    with database.writing() as connection:
+        if connection.dialect.name == "postgresql":
+            # A PostgreSQL that matches by itself must skip these documents.
+            connection.exec_driver_sql(
+                "SELECT set_config('sardonyx.is_publishing', 'yes', true), "
+                "set_config('sardonyx.publishing_schema', current_schema(), true)"
+            )
+        yield Transaction(connection, policy, version, generation)
+
+
+@dataclass(frozen=True, slots=True)
+class Transaction:
+    """An open publish transaction, for one thread."""
+
+    connection: sa.Connection
+    policy: PublishPolicy
+    version: int
+    generation: int
+
+    def publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
+        """Publish documents with distinct ids (see `documents.runs`); `match` gets those that are new."""
+        connection = self.connection
+        refused = {each.document_id: letter for each in run if (letter := refusal(each)) is not None}
+        storable = [each for each in run if each.document_id not in refused]
+        numbers, duplicates, conflicts = write_documents(connection, storable)
+        refused.update((str(letter.document_id), letter) for letter in conflicts)
+        matches = match([each for each in run if each.document_id in numbers])
+        if self.policy.quarantines:
+            refused.update(self._withdraw_unreadable(numbers, matches))
+        undecided: dict[str, list[DeadLetter]] = {}
+        for letter in matches.letters:
+            if letter.document_id not in refused:
+                undecided.setdefault(letter.document_id or "", []).append(letter)
+        notified = self._notify([each for each in run if each.document_id in numbers], numbers, matches)
+        write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
+        let_wait(connection, numbers.values(), self.version)
+
+        def answer(document: Document) -> Published:
+            name = document.document_id
+            about = (name, document.stream, self.generation)
+            if name in numbers:
+                return Published(*about, numbers[name], notified[name], undecided=tuple(undecided.get(name, ())))
+            if name in refused:
+                return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
+            ids = notifications.recipients(connection, duplicates[name]) if self.policy.answers_duplicates else ()
+            return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
+
+        return list(map(answer, run))
+
+    def _withdraw_unreadable(self, numbers: dict[str, int], matches: Matches) -> dict[str, DeadLetter]:
+        """Take malformed documents out of the table and of `numbers`; finding them first would parse all twice."""
+        letters = [each for each in matches.letters if each.subscription_id is None and each.kind in _UNREADABLE]
+        unreadable = {str(each.document_id): each for each in letters if each.document_id in numbers}
+        if unreadable:
+            delete = sa.delete(tables.document).where(tables.document.c.number == sa.bindparam("gone"))
+            self.connection.execute(delete, [{"gone": numbers.pop(name)} for name in unreadable])
+        return unreadable
+
+    def _refuse(self, document: Document, letter: DeadLetter) -> int | None:
+        if self.policy.quarantines:
+            return quarantine(self.connection, document, letter)
+        write_letters(self.connection, [(None, letter)])
+        return None
+
+    def _notify(
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches
+    ) -> dict[str, tuple[str, ...]]:
+        """Write the notifications in the order of their documents; returns the recipients of each."""
+        caused = _by_cause(found.notifications, numbers)
+        notified: dict[str, tuple[str, ...]] = {}
+        rows: list[Row] = []
+        for document in new:
+            name, number = document.document_id, numbers[document.document_id]
+            complete, results = caused.get(name, []), found.results.get(name, {})
+            matched = found.ids.get(name) or [each.subscription_id for each in complete if each.document_id == name]
+            ids = self.policy.select(document, matched)
+            if complete:
+                chosen, covered = set(ids), set(matched)
+                complete = [each for each in complete if each.document_id != name or each.subscription_id in chosen]
+                ids = [each for each in ids if each not in covered]
+                rows += _rows(complete, numbers)
+            notified[name] = (*(each.subscription_id for each in complete), *ids)
+            if len(ids) > notifications.MANY and not results:
+                notifications.enqueue(self.connection, number, ids)
+            else:
+                rows += [(number, name, each, results.get(each), None) for each in ids]
+        notifications.append(self.connection, rows + _rows(caused.get(None, ()), numbers))
+        return notified
+
+
+def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> dict[str | None, list[Notification]]:
+    """Notifications by the new document that caused them; under None those of derived documents."""
+    caused: dict[str | None, list[Notification]] = {}
+    for each in found:
+        name: str | None = each.document_id
+        if name not in numbers:
+            # The last block of a join may have found an earlier document.
+            name = max((own for own in each.documents if own in numbers), key=numbers.__getitem__, default=None)
+        caused.setdefault(name, []).append(each)
+    return caused
+
+
+def _rows(found: Sequence[Notification], numbers: Mapping[str, int]) -> list[Row]:
+    return [
+        (numbers.get(each.document_id), each.document_id, each.subscription_id, each.result, each.notification_id)
+        for each in found
+    ]

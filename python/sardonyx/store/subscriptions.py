@@ -1,0 +1,248 @@
+"""Registers and removes subscriptions: validate without a lock, then write under the lock of the version row.
+
+What depends on other rows (endpoints, cycles of joins) is checked under that lock, so no write is ever undone.
+"""
+
+from __future__ import annotations
+
+import tempfile
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, replace
+from datetime import timedelta
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import sqlalchemy as sa
+from sqlalchemy.dialects import postgresql, sqlite
+
+from sardonyx import _core
+from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, from_core
+from sardonyx.model import DeadLetter
+from sardonyx.reports import RegisterReport
+from sardonyx.store import bulk, notifications, tables
+from sardonyx.store.changes import ROWS, as_tables
+from sardonyx.store.database import Database
+from sardonyx.store.documents import LONGEST_NAME, is_storable
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.sources import batches_of
+from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
+
+_LONGEST_DELAY = timedelta(days=36_500)
+"""Dates end in the year 9999."""
+_STAGED = pa.schema([*tabular.SCHEMA, ("batch", pa.int64()), ("row", pa.int64())])
+"""A valid row that waits to be written, with its place in the input."""
+
+_subscription = tables.subscription.c
+
+
+@dataclass(frozen=True, slots=True)
+class Delivery:
+    """What the service does for a subscription, besides matching."""
+
+    endpoint: str | None = None
+    """The endpoint that gets its notifications."""
+    area: str | None = None
+    """The area that documents must be about, as GeoJSON."""
+    expect_every_seconds: float | None = None
+    """If no document matches for so long, its owner is told."""
+
+
+@dataclass(frozen=True, slots=True)
+class RegistrationPolicy:
+    """What a caller requires of subscriptions."""
+
+    judge: Callable[[], _core.Index] = _core.Index
+    """Makes a throwaway index, whose limits queries must meet."""
+    checks_references: bool = False
+    """Whether endpoints must exist, and joins must form no cycle with stored ones."""
+
+
+class Registration:
+    """One registration of any number of subscriptions; see `Store.register_many`. For one thread, and one `run`."""
+
+    def __init__(
+        self, database: Database, policy: RegistrationPolicy, delivery: Delivery | None, delay: timedelta | None
+    ) -> None:
+        if delay is not None and not timedelta() < delay <= _LONGEST_DELAY:
+            longest = f"at most {_LONGEST_DELAY.days} days"
+            raise SettingsError(
+                f"delay is {delay}; it must be positive and {longest}, or None for notifications at once"
+            )
+        self._database, self._policy = database, policy
+        self._options = {"delay_seconds": delay and delay.total_seconds(), **asdict(delivery or Delivery())}
+        self._batches: list[Registered] = []
+        self._refused: list[DeadLetter] = []
+        self._warnings: list[str] = []
+
+    def run(
+        self,
+        subscriptions: Any,
+        defaults: Defaults | None = None,
+        part_rows: int | None = None,
+        on_progress: Callable[[int], None] | None = None,
+    ) -> RegisterReport:
+        """Validate all, then write them. Raises `InvalidFieldError` if the endpoint of the whole call is missing."""
+        started, total = time.perf_counter(), 0
+        # The source may be slow, and nobody else can write while this does.
+        with tempfile.TemporaryFile() as file:
+            with pa.ipc.new_stream(file, _STAGED) as staged:
+                for given in batches_of(subscriptions, defaults, ROWS):
+                    staged.write_table(self._validate(given), part_rows)
+                    total += given.table.num_rows + len(given.refused)
+                    if on_progress is not None:
+                        on_progress(total)
+            file.seek(0)
+            with pa.ipc.open_stream(file) as reader:
+                versions = [self._write([part]) for part in reader] if part_rows else []
+                version = versions[-1] if versions else self._write(reader)
+        refused = (*self._refused, *replaced(self._batches))
+        duration = timedelta(seconds=time.perf_counter() - started)
+        return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
+
+    def _validate(self, given: SubscriptionBatch) -> pa.Table:
+        """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
+        batch = tabular.from_table(given.table, None, given.locate)
+        table, ids, index = batch.table, batch.table["subscription_id"], self._policy.judge()
+        table = table.set_column(FIELDS.index("language"), "language", pc.fill_null(table["language"], "xpath"))
+        errors = dict(self._invalid_fields(table)) | dict(_compile(index, table))
+        self._batches.append(Registered(ids, frozenset(errors), batch.locate))
+        self._refused += given.refused
+        for row, error in errors.items():
+            self._refuse(batch, row, error)
+        self._warnings += given.warnings
+        for row, reason in index.never_matching(ids):
+            place = None if batch.locate is None else batch.locate(row)
+            self._warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
+        last = {name: row for row, name in enumerate(ids.to_pylist()) if row not in errors}
+        rows = pa.array(sorted(last.values()), pa.int64())
+        columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
+        return pa.table(columns, schema=_STAGED).combine_chunks()
+
+    def _invalid_fields(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        for name in ("subscription_id", "query", "stream"):
+            wrong = pc.match_substring(table[name], "\0")
+            if name != "query":
+                wrong = pc.or_(wrong, pc.greater(pc.binary_length(table[name]), LONGEST_NAME))
+            reason = f"has a NUL character or more than {LONGEST_NAME} bytes, which the store cannot hold"
+            yield from _invalid(wrong, f"{name} {reason}")
+        if self._options["delay_seconds"] is not None:
+            yield from _invalid(pc.equal(table["language"], "xscl"), "a join cannot have a delay")
+
+    def _refuse(self, batch: SubscriptionBatch, row: int, error: SardonyxError) -> None:
+        name = batch.table["subscription_id"][row].as_py()
+        self._refused.append(replace(tabular.rejection(batch, row, error), subscription_id=name))
+
+    def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
+        """Write staged rows in one transaction; returns the new version."""
+        with _change(self._database) as (connection, incoming, version):
+            checks = (self._cycles,) if self._policy.checks_references else ()
+            if checks and _missing_endpoints(connection, [self._options["endpoint"]]):
+                raise InvalidFieldError(f"there is no endpoint {self._options['endpoint']!r}")
+            for part in parts:
+                table = pa.Table.from_batches([part])
+                for check in checks:
+                    if errors := dict(check(connection, table)):
+                        for row, error in errors.items():
+                            self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error)
+                        table = table.filter([row not in errors for row in range(table.num_rows)])
+                _upsert(connection, incoming, table.select(FIELDS), version, self._options)
+        return version
+
+    def _locator(self, staged: pa.Table) -> Callable[[int], str] | None:
+        locate = self._batches[staged["batch"][0].as_py()].locate
+        return None if locate is None else lambda row: locate(staged["row"][row].as_py())
+
+    def _cycles(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        if pc.any(pc.equal(table["language"], "xscl")).as_py():
+            index = self._policy.judge()
+            joins = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
+            for stored in as_tables(connection, joins.order_by(_subscription.version), tabular.SCHEMA):
+                index.register(stored)
+            yield from _compile(index, table)
+
+
+def unregister(database: Database, names: Sequence[str]) -> list[str]:
+    """Remove subscriptions in one transaction; returns the ids that were not there."""
+    storable = list(dict.fromkeys(filter(is_storable, names)))
+    known, gone = tables.subscription.c, tables.unregistered
+    with _change(database) as (connection, incoming, version):
+        given = pa.table({"subscription_id": pa.array(storable, pa.string())})
+        bulk.append(connection.connection.driver_connection, incoming.name, given, incoming.schema)
+        found = sa.select(sa.literal(version, sa.BigInteger), known.number, known.subscription_id).where(
+            known.subscription_id.in_(sa.select(incoming.c.subscription_id))
+        )
+        connection.execute(sa.insert(gone).from_select(["version", "subscription", "subscription_id"], found))
+        removed = sa.select(gone.c.subscription).where(gone.c.version == version)
+        _keep_delayed(connection, version, known.number.in_(removed))
+        connection.execute(sa.delete(tables.subscription).where(known.number.in_(removed)))
+        ids = sa.select(gone.c.subscription_id).where(gone.c.version == version)
+        absent = sa.select(incoming.c.subscription_id).where(incoming.c.subscription_id.not_in(ids))
+        missing = set(connection.scalars(absent))
+    return [name for name in names if name in missing or not is_storable(name)]
+
+
+def _compile(index: _core.Index, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    return ((row, from_core(fields["kind"], fields)) for row, _, fields in index.register(table.select(FIELDS)))
+
+
+def _invalid(is_wrong: Any, message: str) -> Iterator[tuple[int, SardonyxError]]:
+    rows = pc.indices_nonzero(is_wrong.combine_chunks()).to_pylist()
+    return ((row, InvalidFieldError(message)) for row in rows)
+
+
+def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -> set[str]:
+    wanted, known = {name for name in names if name is not None}, tables.endpoint.c.endpoint_id
+    found = sa.select(known).where(known.in_(list(filter(is_storable, wanted))))
+    return wanted and wanted - set(connection.scalars(found))
+
+
+@contextmanager
+def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause, int]]:
+    """A transaction, its temporary table for incoming rows, and its version."""
+    current = tables.store.c.version
+    columns = ", ".join(f"{name} {_subscription[name].type.compile(database.engine.dialect)}" for name in FIELDS)
+    # The database may have a table of this name that is not ours.
+    schema = "temp" if database.engine.dialect.name == "sqlite" else "pg_temp"
+    with database.writing() as connection:
+        connection.exec_driver_sql(f"CREATE TEMPORARY TABLE sardonyx_incoming ({columns})")
+        # Other writers wait here, so that versions are committed in their order.
+        bump = sa.update(tables.store).values(version=current + 1).returning(current)
+        version = connection.execute(bump).scalar_one()
+        notifications.flush(connection)  # to the endpoints that subscriptions had until now
+        yield connection, sa.table("sardonyx_incoming", *map(sa.column, FIELDS), schema=schema), version
+        connection.exec_driver_sql(f"DROP TABLE {schema}.sardonyx_incoming")
+
+
+def _upsert(
+    connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, version: int, options: Mapping[str, Any]
+) -> None:
+    """Write rows of `tabular.SCHEMA`, each id once, all with the same options."""
+    bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
+    insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
+    _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
+    # What was known of the former subscription of an id does not hold for the new one.
+    known = tables.subscription.c
+    forgotten = ("first_matched_at", "last_matched_at", "silence_told_at")
+    given = {"version": version, **options, "match_count": 0, **dict.fromkeys(forgotten)}
+    values = [sa.cast(sa.literal(value, known[name].type), known[name].type) for name, value in given.items()]
+    rows = sa.select(*incoming.c, *values).where(sa.true())
+    columns = (*FIELDS, *given)
+    statement = insert(tables.subscription).from_select(columns, rows)
+    replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
+    replacing["changed_at"] = sa.func.current_timestamp()
+    connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
+    connection.execute(sa.delete(incoming))
+
+
+def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
+    """Keep subscriptions that are about to change for the documents that wait for them."""
+    known = tables.subscription.c
+    columns = [*FIELDS, "delay_seconds", "version", "endpoint"]
+    rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
+        known.delay_seconds.is_not(None), changing
+    )
+    connection.execute(sa.insert(tables.former_subscription).from_select([*columns, "until_version"], rows))
