@@ -255,9 +255,13 @@ class Service(Queries):
         return replace(report, warnings=(*report.warnings, *self.population.update_database()))
 
     def _registration(self, wishes: Wishes | None, delay: timedelta | None) -> Registration:
-        if wishes is not None and wishes.area is not None:
-            read_area(wishes.area)
-        policy = RegistrationPolicy(lambda: Broker(self.settings.broker).index, checks_references=True)
+        policy = RegistrationPolicy(
+            lambda: Broker(self.settings.broker).index,
+            checks_references=True,
+            row_options=True,
+            check_area=read_area,
+            namespaces={name: profile.namespaces for name in self.settings.streams if (profile := self.profile(name))},
+        )
         return Registration(self.store, policy, wishes, delay)
 
     def unregister(self, subscription_id: str) -> None:

@@ -5,11 +5,12 @@ What depends on other rows (endpoints, cycles of joins) is checked under that lo
 
 from __future__ import annotations
 
+import json
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
@@ -20,7 +21,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, from_core
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
 from sardonyx.store import bulk, notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
@@ -33,7 +34,11 @@ from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
 
 _LONGEST_DELAY = timedelta(days=36_500)
 """Dates end in the year 9999."""
-_STAGED = pa.schema([*tabular.SCHEMA, ("batch", pa.int64()), ("row", pa.int64())])
+_MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10}
+_OPTIONS = pa.schema({"endpoint": pa.string(), "area": pa.string(), **dict.fromkeys(_MAX_SECONDS, pa.float64())})
+"""The optional columns of a row; where one is null or absent, the value of the whole call applies."""
+_COLUMNS = (*FIELDS, *_OPTIONS.names)
+_STAGED = pa.schema([*tabular.SCHEMA, *_OPTIONS, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
 
 _subscription = tables.subscription.c
@@ -59,6 +64,12 @@ class RegistrationPolicy:
     """Makes a throwaway index, whose limits queries must meet."""
     checks_references: bool = False
     """Whether endpoints must exist, and joins must form no cycle with stored ones."""
+    row_options: bool = False
+    """Whether the columns `endpoint`, `area`, `delay_seconds` and `expect_every_seconds` of a batch count."""
+    check_area: Callable[[str], object] = lambda _area: None
+    """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
+    namespaces: Mapping[str, Namespaces] = field(default_factory=dict)
+    """By stream, the prefixes of subscriptions that bring none."""
 
 
 class Registration:
@@ -72,6 +83,8 @@ class Registration:
             raise SettingsError(
                 f"delay is {delay}; it must be positive and {longest}, or None for notifications at once"
             )
+        if delivery is not None and delivery.area is not None:
+            policy.check_area(delivery.area)
         self._database, self._policy = database, policy
         self._options = {"delay_seconds": delay and delay.total_seconds(), **asdict(delivery or Delivery())}
         self._batches: list[Registered] = []
@@ -106,8 +119,8 @@ class Registration:
     def _validate(self, given: SubscriptionBatch) -> pa.Table:
         """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
         batch = tabular.from_table(given.table, None, given.locate)
-        table, ids, index = batch.table, batch.table["subscription_id"], self._policy.judge()
-        table = table.set_column(FIELDS.index("language"), "language", pc.fill_null(table["language"], "xpath"))
+        table = self._complete(batch.table, given.table)
+        ids, index = table["subscription_id"], self._policy.judge()
         errors = dict(self._invalid_fields(table)) | dict(_compile(index, table))
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
@@ -122,6 +135,18 @@ class Registration:
         columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
         return pa.table(columns, schema=_STAGED).combine_chunks()
 
+    def _complete(self, fields: pa.Table, given: pa.Table) -> pa.Table:
+        """The rows with their language, their stream's prefixes and their own options."""
+        columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
+        columns["language"] = pc.fill_null(fields["language"], "xpath")
+        for stream, prefixes in self._policy.namespaces.items():
+            default = pc.if_else(pc.equal(fields["stream"], stream), json.dumps(dict(prefixes)), None)
+            columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
+        for name, type_ in zip(_OPTIONS.names, _OPTIONS.types, strict=True):
+            is_given = self._policy.row_options and name in given.column_names
+            columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)
+        return pa.table(columns)
+
     def _invalid_fields(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         for name in ("subscription_id", "query", "stream"):
             wrong = pc.match_substring(table[name], "\0")
@@ -129,8 +154,17 @@ class Registration:
                 wrong = pc.or_(wrong, pc.greater(pc.binary_length(table[name]), LONGEST_NAME))
             reason = f"has a NUL character or more than {LONGEST_NAME} bytes, which the store cannot hold"
             yield from _invalid(wrong, f"{name} {reason}")
-        if self._options["delay_seconds"] is not None:
-            yield from _invalid(pc.equal(table["language"], "xscl"), "a join cannot have a delay")
+        is_delayed = pc.or_(pc.is_valid(table["delay_seconds"]), self._options["delay_seconds"] is not None)
+        yield from _invalid(pc.and_(is_delayed, pc.equal(table["language"], "xscl")), "a join cannot have a delay")
+        for name, most in _MAX_SECONDS.items():
+            is_in_range = pc.and_(pc.greater(table[name], 0), pc.less_equal(table[name], most))
+            yield from _invalid(pc.invert(is_in_range), f"{name} must be positive and at most {most:,.0f}")
+        for row, area in enumerate(table["area"].to_pylist() if table["area"].null_count < table.num_rows else ()):
+            try:
+                if area is not None:
+                    self._policy.check_area(area)
+            except InvalidFieldError as error:
+                yield row, error.with_traceback(None)
 
     def _refuse(self, batch: SubscriptionBatch, row: int, error: SardonyxError) -> None:
         name = batch.table["subscription_id"][row].as_py()
@@ -139,7 +173,7 @@ class Registration:
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
-            checks = (self._cycles,) if self._policy.checks_references else ()
+            checks = (_unknown_endpoints, self._cycles) if self._policy.checks_references else ()
             if checks and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {self._options['endpoint']!r}")
             for part in parts:
@@ -149,7 +183,7 @@ class Registration:
                         for row, error in errors.items():
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
-                _upsert(connection, incoming, table.select(FIELDS), version, self._options)
+                _upsert(connection, incoming, table, version, self._options)
         return version
 
     def _locator(self, staged: pa.Table) -> Callable[[int], str] | None:
@@ -194,6 +228,13 @@ def _invalid(is_wrong: Any, message: str) -> Iterator[tuple[int, SardonyxError]]
     return ((row, InvalidFieldError(message)) for row in rows)
 
 
+def _unknown_endpoints(connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    if missing := _missing_endpoints(connection, table["endpoint"].unique().to_pylist()):
+        for row, name in enumerate(table["endpoint"].to_pylist()):
+            if name in missing:
+                yield row, InvalidFieldError(f"there is no endpoint {name!r}")
+
+
 def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -> set[str]:
     wanted, known = {name for name in names if name is not None}, tables.endpoint.c.endpoint_id
     found = sa.select(known).where(known.in_(list(filter(is_storable, wanted))))
@@ -204,7 +245,7 @@ def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -
 def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause, int]]:
     """A transaction, its temporary table for incoming rows, and its version."""
     current = tables.store.c.version
-    columns = ", ".join(f"{name} {_subscription[name].type.compile(database.engine.dialect)}" for name in FIELDS)
+    columns = ", ".join(f"{name} {_subscription[name].type.compile(database.engine.dialect)}" for name in _COLUMNS)
     # The database may have a table of this name that is not ours.
     schema = "temp" if database.engine.dialect.name == "sqlite" else "pg_temp"
     with database.writing() as connection:
@@ -213,14 +254,15 @@ def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause,
         bump = sa.update(tables.store).values(version=current + 1).returning(current)
         version = connection.execute(bump).scalar_one()
         notifications.flush(connection)  # to the endpoints that subscriptions had until now
-        yield connection, sa.table("sardonyx_incoming", *map(sa.column, FIELDS), schema=schema), version
+        yield connection, sa.table("sardonyx_incoming", *map(sa.column, _COLUMNS), schema=schema), version
         connection.exec_driver_sql(f"DROP TABLE {schema}.sardonyx_incoming")
 
 
 def _upsert(
     connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, version: int, options: Mapping[str, Any]
 ) -> None:
-    """Write rows of `tabular.SCHEMA`, each id once, all with the same options."""
+    """Write staged rows with distinct ids; `options` apply where they have none."""
+    table = table.select([*FIELDS, *(name for name in _OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
     _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))
@@ -228,8 +270,11 @@ def _upsert(
     known = tables.subscription.c
     forgotten = ("first_matched_at", "last_matched_at", "silence_told_at")
     given = {"version": version, **options, "match_count": 0, **dict.fromkeys(forgotten)}
-    values = [sa.cast(sa.literal(value, known[name].type), known[name].type) for name, value in given.items()]
-    rows = sa.select(*incoming.c, *values).where(sa.true())
+    values: dict[str, Any] = {
+        name: sa.cast(sa.literal(value, known[name].type), known[name].type) for name, value in given.items()
+    }
+    values |= {name: sa.func.coalesce(incoming.c[name], values[name]) for name in options}
+    rows = sa.select(*(incoming.c[name] for name in FIELDS), *values.values()).where(sa.true())
     columns = (*FIELDS, *given)
     statement = insert(tables.subscription).from_select(columns, rows)
     replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
