@@ -63,7 +63,7 @@ java: python ## check that there are a Java that Spark runs on and a Rust that b
 # Installs system packages, but only as root on Debian or Ubuntu. Otherwise it says what to install.
 apt = { [ "$$(id -u)" = 0 ] && apt-get update -qq && \
 	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; } || \
-	echo "Install $(1): without, their tests are skipped, and fail in continuous integration."
+	echo "Install $(1): without, their tests are skipped."
 
 browser: ## check for Chromium, which the console tests need, and install it where apt-get can
 	@command -v chromedriver >/dev/null || $(call apt,chromium chromium-driver fonts-dejavu-core)
@@ -114,8 +114,12 @@ types: install ## strict types of the package, and the stub of the core against 
 	MYPYPATH=python $(BIN)/python -m mypy.stubtest sardonyx._core --mypy-config-file pyproject.toml \
 		--allowlist tests/unit/stubtest-allowlist.txt
 
-rust-test: ## the tests of the Rust core and of the XPush machine (the border is tested from Python)
-	cargo test --package sardonyx-core --package sardonyx-xpush --locked --quiet
+# Tests that read ../shared are marked as ignored, so that a run without it reports them.
+WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
+
+rust-test: ## the tests of the Rust core and of the XPush machine (the bindings are tested from Python)
+	cargo test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes
 	$(BIN)/python -m benchmarks

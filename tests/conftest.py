@@ -10,12 +10,12 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support import generated_data
-from tests.support.shared_data import ABSENT, IS_GENERATED
+from tests.support.shared_data import ABSENT, DATA, IS_GENERATED, IS_STRICT
 
 _COMMON = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}  # shared machines pause at any moment
 
-settings.register_profile("quick", max_examples=20, **_COMMON)
-settings.register_profile("ci", max_examples=100, print_blob=True, **_COMMON)
+settings.register_profile("quick", max_examples=20, derandomize=True, **_COMMON)
+settings.register_profile("ci", max_examples=100, derandomize=True, print_blob=True, **_COMMON)
 settings.register_profile("long", max_examples=20_000, print_blob=True, **_COMMON)
 settings.load_profile("ci")
 
@@ -28,6 +28,8 @@ def repository() -> Path:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Make what replaces absent shared data, once and before the processes start that run tests beside each other."""
+    if IS_STRICT and not DATA.is_dir():
+        raise pytest.UsageError(f"SDX_TEST_STRICT is set, but {ABSENT}")
     if IS_GENERATED and not hasattr(config, "workerinput"):
         generated_data.make()
 

@@ -1,6 +1,5 @@
 """Joins by example: the corpus and the shared cases, told by a broker and by the definition."""
 
-import time
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -244,7 +243,7 @@ def test_shared_case_of_growth() -> None:
     """100,000 orders and no ship at all: the state holds those of one window."""
     broker = Broker(join_runs.settings(0))
     broker.register("q", "S//order->o[.//sku->a] JOIN{a=b, 10} S//ship->s[.//sku->b]", language="xscl")
-    units, started = [], time.process_time()
+    units = []
     for start in range(0, 100_000, 5_000):
         report = broker.publish_many(
             Document(f"o{at}", f"<order><sku>K{at}</sku></order>", "S", join_runs.timestamp(at * 1_000_000))
@@ -254,4 +253,6 @@ def test_shared_case_of_growth() -> None:
         units.append(broker.stats()["join_state_units"])
     assert max(units) <= 110
     assert len(set(units)) == 1
-    assert time.process_time() - started < 100
+    work = broker.stats()
+    assert (work["join_pairs"], work["join_proofs"]) == (0, 0)
+    assert work["join_expired_units"] + units[-1] == 100_000, "each order is stored and expired once"

@@ -7,13 +7,14 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
 from axe_core_python.selenium import Axe
 from selenium.webdriver import Chrome, ChromeOptions
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 from selenium.webdriver.support.wait import WebDriverWait
+
+from tests.support.shared_data import unavailable
 
 _NAMES = ("chromium", "chromium-browser", "google-chrome", "chrome")
 _SILENT = (
@@ -76,14 +77,12 @@ class Browser:
 
 @contextmanager
 def running() -> Iterator[Browser]:
-    """A browser; in continuous integration it must be there."""
+    """A headless Chromium."""
     browser = os.environ.get("SARDONYX_CHROMIUM") or next(filter(None, map(shutil.which, _NAMES)), None)
     driver = shutil.which("chromedriver")
     if browser is None or driver is None:
         missing = "Chromium" if browser is None else "chromedriver"
-        if os.environ.get("CI"):
-            pytest.fail(f"{missing} is missing; `make browser` installs it")
-        pytest.skip(f"{missing} is missing; `make browser` installs it")
+        unavailable(f"{missing} is missing; `make browser` installs it")
     options = ChromeOptions()
     options.binary_location = browser
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})

@@ -1,18 +1,25 @@
-"""No document costs more than it may, whatever the population; and the others are answered."""
+"""Costly work is charged to the document's budget, and cheap subscriptions are still answered.
+
+The budget counts work, so these outcomes are deterministic. `benchmarks/worst_cases.py` measures the CPU time.
+"""
 
 import pytest
 
 from tests.hostile.cases import CASES
 from tests.hostile.measure import measure
 
-SECONDS = 10
 MEGABYTES = 1_000
+WITHIN_BUDGET = {
+    "unequal", "positions", "long_constants", "nested_text", "nested_text_patterns", "nested_numbers",
+    "different_names", "unknown_names", "chains", "many_values", "many_nodes", "copied_groups", "transformed_nodes",
+    "transformed_chains", "sorted_texts", "crowd",
+}  # fmt: skip
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
-def test_a_document_costs_at_most_so_much(name: str) -> None:
+def test_a_document_costs_at_most_its_budget(name: str) -> None:
     cost = measure(name)
-    assert cost.seconds <= SECONDS
+    assert (cost.undecided == 0) == (name in WITHIN_BUDGET)
     assert cost.megabytes <= MEGABYTES
     assert cost.answered != CASES[name]().refused

@@ -1,6 +1,5 @@
 """Joins in process against their definition, on random scenarios, however the documents are handed over."""
 
-import time
 from collections import Counter
 from dataclasses import replace
 from functools import cache
@@ -155,7 +154,7 @@ def test_state_is_bounded(operator: str) -> None:
     """State holds what one window needs, not what the stream has brought, also if the other side is silent."""
     broker = Broker(join_runs.settings(0))
     broker.register("q", GROWING.format(operator), language="xscl")
-    units, started = [], time.process_time()
+    units = []
     for start in range(0, STREAMING, 1_000):
         broker.publish_many(
             Document(f"o{at}", f"<order><sku>K{at}</sku></order>", "S", join_runs.timestamp(at * 1_000_000))
@@ -164,7 +163,9 @@ def test_state_is_bounded(operator: str) -> None:
         units.append(broker.stats()["join_state_units"])
     assert max(units) <= 10 * (WINDOW_S + 1), "a few units for each document of the window"
     assert units[-1] == units[1]
-    assert time.process_time() - started < 20
+    work = broker.stats()
+    assert (work["join_pairs"], work["join_proofs"]) == (0, 0)
+    assert work["join_expired_units"] + units[-1] == STREAMING, "each order is stored and expired once"
     # A silent end: one document of another stream moves the watermark, and nothing is needed any longer.
     broker.publish(Document("w", "<tick/>", "T", join_runs.timestamp(STREAMING * 1_000_000 + 60_000_000)))
     assert broker.stats()["join_state_units"] <= 10

@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-SHARED = Path(__file__).resolve().parents[3] / "shared"
+from tests.support.shared_data import ABSENT, SHARED, unavailable
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -29,6 +28,6 @@ def spark() -> Iterator[object]:
 
 @pytest.fixture(scope="session")
 def shared() -> Path:
-    if not SHARED.is_dir():
-        pytest.skip("the shared folder with test data is not beside the checkout")
+    if not (SHARED / "data").is_dir():
+        unavailable(ABSENT)
     return SHARED

@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from tests.support.shared_data import ABSENT, CASES, unavailable
 
 pytest.importorskip("pyspark")
 from pyspark.sql import functions as sf
@@ -38,10 +39,9 @@ def test_recorded_answers_of_three_query_sets(spark, shared, name):
 
 
 def _cases(kinds: set[str]) -> list[dict]:
-    path = Path(__file__).resolve().parents[3] / "shared" / "cases" / "cases-dev.json"
-    if not path.exists():
+    if not CASES.exists():
         return []
-    return [case for case in json.loads(path.read_text()) if case["kind"] in kinds]
+    return [case for case in json.loads(CASES.read_text()) if case["kind"] in kinds]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def _cases(kinds: set[str]) -> list[dict]:
 @pytest.mark.parametrize("payload", ["binary", "string"])
 def test_cases_from_complaints(spark, case, payload):
     if case is None:
-        pytest.skip("the shared folder with test data is not beside the checkout")
+        unavailable(ABSENT)
     subscriptions = [
         Subscription(str(number), item["text"], namespaces=item["namespaces"])
         for number, item in enumerate(case["subscriptions"])

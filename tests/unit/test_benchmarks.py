@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from importlib import import_module
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from benchmarks import joins, relational, transformations
@@ -40,7 +41,12 @@ def test_populations_are_timed() -> None:
     timing = time_population(["/a/b", "/a"], documents, rounds=1)
     assert timing.matches == 1.5
     assert min(timing.cold_ms, timing.warm_ms, timing.all_ms, bare_parse_ms(documents, 1)) > 0
-    assert median_ms(lambda: None, 3) >= 0
+
+
+def test_the_median_is_in_milliseconds_for_each_item(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(perf_counter=iter([0, 1, 1, 10, 10, 12]).__next__)
+    monkeypatch.setattr("benchmarks.measure.time", clock)
+    assert median_ms(lambda: None, 3, per=4) == 500
 
 
 def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import itertools
 import random
-import time
 
 import pytest
 
-from sardonyx.relational.joins.templates import JoinGraph, canonical, reduced
+from sardonyx.relational.joins.templates import _MOST_VISITS, JoinGraph, _Search, canonical, reduced
 
 FLAT = (-1, 0, 0, 0, 0)
 """A root with four leaves: as many as 4 equalities can compare."""
@@ -172,6 +171,6 @@ class TestCanonical:
     def test_work_is_bounded(self) -> None:
         star = (-1, *[0] * 60)
         graph = JoinGraph(star, star, tuple((node, node) for node in range(1, 61)))
-        began = time.process_time()
-        assert canonical(graph) == canonical(graph)
-        assert time.process_time() - began < 30
+        search = _Search(graph)
+        assert search.found() == canonical(graph)
+        assert 0 < search._visits <= 2 * _MOST_VISITS, "not the 60! orders of the leaves"

@@ -1,10 +1,10 @@
 """Files of subscriptions: every format, where each row came from, and what each does with bad rows."""
 
+import cProfile
 import gzip
 import json
 import os
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -335,14 +335,13 @@ def test_saved_indexes_among_paths(tmp_path: Path) -> None:
         everything(saved)
 
 
-def test_half_a_million_lines_are_read_in_a_few_seconds(tmp_path: Path) -> None:
-    """No work for each line in Python: measured in time of the processor, which does not depend on who else works."""
+def test_no_python_function_is_called_for_each_line(tmp_path: Path) -> None:
     file = write(tmp_path / "paths.txt.gz", "".join(f"/nitf/body//p[@id = {n}]\n" for n in range(500_000)))
-    started = time.process_time()
-    rows = sum(batch.table.num_rows for batch in read(file))
-    seconds = time.process_time() - started
+    next(iter(read(write(tmp_path / "one.txt.gz", "/a"))))  # lazy imports are not counted
+    with cProfile.Profile(builtins=False) as profile:
+        rows = sum(batch.table.num_rows for batch in read(file))
     assert rows == 500_000
-    assert seconds < 10, f"{seconds:.1f} s"
+    assert sum(entry.callcount for entry in profile.getstats()) < rows / 10
 
 
 @pytest.mark.parametrize(

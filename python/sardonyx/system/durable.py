@@ -55,12 +55,8 @@ def read_json(path: Path) -> dict[str, Any] | None:
 @contextlib.contextmanager
 def file_lock(path: Path) -> Iterator[None]:
     """Hold an exclusive lock, which ends with the process; waits for others that hold it."""
-    import fcntl  # which Windows lacks, and only generations need
+    from filelock import FileLock  # imports asyncio, which Spark's workers do not need
 
     path.parent.mkdir(parents=True, exist_ok=True)
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    with FileLock(path):
         yield
-    finally:
-        os.close(descriptor)

@@ -41,8 +41,9 @@ fn bytes(document: &Value) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn complaints_are_answered() {
-    let Some(path) = shared("cases/cases-dev.json") else { return };
+    let path = shared("cases/cases-dev.json");
     let cases: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let mut seen = 0;
     for case in cases.as_array().unwrap().iter().filter(|case| KINDS.contains(&case["kind"].as_str().unwrap())) {
@@ -71,8 +72,9 @@ fn complaints_are_answered() {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn namespace_errors_are_refused() {
-    let Some(folder) = shared("data/suites/namespaces-libxml2/test/namespaces") else { return };
+    let folder = shared("data/suites/namespaces-libxml2/test/namespaces");
     let paths: Vec<_> = files(&folder, ".xml").into_iter().filter(|path| !path.ends_with("err_0.xml")).collect();
     assert!(paths.len() >= 11);
     for path in paths.iter().filter(|path| path.to_string_lossy().contains("err_")) {
@@ -84,8 +86,9 @@ fn namespace_errors_are_refused() {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn the_tree_suite_agrees_on_what_is_an_error() {
-    let Some(folder) = shared("data/suites/roxmltree-ast") else { return };
+    let folder = shared("data/suites/roxmltree-ast");
     let paths = files(&folder, ".xml");
     assert!(paths.len() >= 40);
     for path in paths {
@@ -111,8 +114,9 @@ const REFUSED: [&str; 3] = [
 
 /// All other documents are accepted, and come back from their own serialization.
 #[test]
+#[ignore = "needs ../shared"]
 fn real_documents_are_read() {
-    let Some(folder) = shared("data/docs") else { return };
+    let folder = shared("data/docs");
     let mut read = 0;
     for path in files(&folder, ".xml") {
         let input = std::fs::read(&path).unwrap();

@@ -156,11 +156,12 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "needs ../shared"]
     fn changed_documents_do_no_harm(
         seed in any::<prop::sample::Index>(),
         places in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3u8), 1..4),
     ) {
-        let Some(folder) = shared("data/docs/maven-pom") else { return Ok(()) };
+        let folder = shared("data/docs/maven-pom");
         let paths = files(&folder, ".xml");
         let mut input = std::fs::read(seed.get(&paths)).expect("document");
         for (place, byte, change) in places {

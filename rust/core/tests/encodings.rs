@@ -122,8 +122,9 @@ fn ill_formed_sequences_are_errors_with_a_position() {
 /// The documents use every letter of an encoding, in places where no letter may be: attribute values that are
 /// well-formed come first, so that the document cut after them can be read.
 #[test]
+#[ignore = "needs ../shared"]
 fn suite_documents_are_decoded() {
-    let Some(folder) = shared("data/suites/encodings-quick-xml") else { return };
+    let folder = shared("data/suites/encodings-quick-xml");
     let paths = files(&folder, ".xml");
     assert!(paths.len() >= 28);
     for path in paths {

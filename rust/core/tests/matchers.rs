@@ -44,15 +44,12 @@ fn check(population: &Population, inverted: &Inverted, text: &str) -> Vec<String
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn the_yfilter_suite() {
     let mut pairs = 0;
     for set in ["simple_paths", "simple_predicates", "nested_paths"] {
-        let (Some(queries), Some(documents)) =
-            (shared(&format!("data/yfilter-1.0/{set}/queries.txt")), shared("data/yfilter-1.0/docs-100"))
-        else {
-            eprintln!("skipped: the shared test data is not here");
-            return;
-        };
+        let queries = shared(&format!("data/yfilter-1.0/{set}/queries.txt"));
+        let documents = shared("data/yfilter-1.0/docs-100");
         let queries = std::fs::read_to_string(queries).expect("queries");
         let numbered = queries.lines().enumerate().map(|(line, query)| (format!("Q{}", line + 1), query));
         let population = Population::default();
@@ -64,8 +61,7 @@ fn the_yfilter_suite() {
         for (number, file) in files.iter().enumerate() {
             let text = std::fs::read_to_string(file).expect("document");
             let found = check(&population, &inverted, &text);
-            let expected =
-                shared(&format!("data/yfilter-1.0/{set}/expected/output{}.txt", number + 1)).expect("answers");
+            let expected = shared(&format!("data/yfilter-1.0/{set}/expected/output{}.txt", number + 1));
             let answers = std::fs::read_to_string(expected).expect("answers");
             let mut wanted: Vec<String> = answers
                 .lines()

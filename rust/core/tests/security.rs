@@ -3,15 +3,12 @@
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use sardonyx_core::document::{Doctype, Document, DocumentError, DocumentErrorKind, Limits, parse};
 
-/// Reads a document, which must not take long.
+/// Reads a document, whose tree must stay small.
 fn bounded(input: &[u8], limits: &Limits) -> Result<Document, DocumentError> {
-    let start = Instant::now();
     let outcome = parse(input, limits);
-    assert!(start.elapsed() < Duration::from_secs(1), "took {:?}", start.elapsed());
     if let Ok(document) = &outcome {
         assert!(document.memory_bytes() < 64 << 20, "{} bytes", document.memory_bytes());
     }
@@ -103,26 +100,27 @@ fn expansion_is_bounded_wherever_it_happens() {
     assert!(bounded(format!("{}]><r>&e3;</r>", laughs("", 3)).as_bytes(), &Limits::default()).is_ok());
 }
 
+/// `benchmarks/worst_cases.py` measures that these shapes take linear time.
 #[test]
-fn long_inputs_cost_linear_time() {
+fn long_inputs_give_small_trees_or_errors() {
     let limits = Limits { attributes: 100_000, depth: 60_000, ..Limits::default() };
     let many = |n: usize, part: &dyn Fn(usize) -> String| (0..n).map(part).collect::<String>();
-    for text in [
-        format!("<a {}/>", many(50_000, &|n| format!("a{n}='' "))),
-        format!("<a xmlns:p='u' {}/>", many(50_000, &|n| format!("p:a{n}='' "))),
-        format!("<a>{}", "<".repeat(100_000)),
-        format!("<a>{}", "&".repeat(100_000)),
-        format!("<a>{}</a>", "<!---->".repeat(100_000)),
-        format!("<a>{}", "<!--".repeat(100_000)),
-        format!("<a>{}</a>", "]]".repeat(500_000)),
-        format!("<a b='{}'/>", "&lt;".repeat(100_000)),
-        format!("<!DOCTYPE a [<!ELEMENT a {}", "(".repeat(500_000)),
-        format!("<!DOCTYPE a [<!ENTITY e '{}'>]><a>&e;</a>", "<b>".repeat(50_000)),
-        "<x>".repeat(50_000) + &"</x>".repeat(50_000),
-        "\r".repeat(1_000_000),
+    for (text, nodes) in [
+        (format!("<a {}/>", many(50_000, &|n| format!("a{n}='' "))), Some(50_002)),
+        (format!("<a xmlns:p='u' {}/>", many(50_000, &|n| format!("p:a{n}='' "))), Some(50_002)),
+        (format!("<a>{}", "<".repeat(100_000)), None),
+        (format!("<a>{}", "&".repeat(100_000)), None),
+        (format!("<a>{}</a>", "<!---->".repeat(100_000)), Some(100_002)),
+        (format!("<a>{}", "<!--".repeat(100_000)), None),
+        (format!("<a>{}</a>", "]]".repeat(500_000)), Some(3)),
+        (format!("<a b='{}'/>", "&lt;".repeat(100_000)), Some(3)),
+        (format!("<!DOCTYPE a [<!ELEMENT a {}", "(".repeat(500_000)), None),
+        (format!("<!DOCTYPE a [<!ENTITY e '{}'>]><a>&e;</a>", "<b>".repeat(50_000)), None),
+        ("<x>".repeat(50_000) + &"</x>".repeat(50_000), Some(50_001)),
+        ("\r".repeat(1_000_000), None),
     ] {
-        // Accepted or not is not the point here.
-        let _ = bounded(text.as_bytes(), &limits);
+        let found = bounded(text.as_bytes(), &limits).ok().map(|document| document.len());
+        assert_eq!(found, nodes, "{}", &text[..40]);
     }
 }
 

@@ -47,10 +47,6 @@ struct Case {
     output: Option<PathBuf>,
 }
 
-fn suite() -> Option<PathBuf> {
-    shared("data/suites/xmlconf")
-}
-
 /// A catalogue is a fragment or a document; wrapped in an element it is read by the reader under test.
 fn catalogue(path: &Path) -> Vec<Case> {
     let text = std::fs::read_to_string(path).expect("catalogue");
@@ -79,7 +75,7 @@ fn catalogue(path: &Path) -> Vec<Case> {
 }
 
 fn cases() -> Vec<Case> {
-    let Some(suite) = suite() else { return Vec::new() };
+    let suite = shared("data/suites/xmlconf");
     let cases: Vec<Case> = CATALOGUES.iter().flat_map(|name| catalogue(&suite.join(name))).collect();
     assert!(cases.len() > 500, "only {} cases found", cases.len());
     cases
@@ -90,6 +86,7 @@ fn outcome(case: &Case) -> Result<Document, sardonyx_core::document::DocumentErr
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn well_formed_documents_are_accepted() {
     let (mut accepted, mut wrong) = (0, Vec::new());
     for case in cases().iter().filter(|case| case.kind == "valid" || case.kind == "invalid") {
@@ -105,6 +102,7 @@ fn well_formed_documents_are_accepted() {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn documents_that_are_not_well_formed_are_refused() {
     let (mut refused, mut accepted) = (0, Vec::new());
     for case in cases().iter().filter(|case| case.kind == "not-wf" && case.edition) {
@@ -132,6 +130,7 @@ fn without_notations(output: &[u8]) -> &[u8] {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn canonical_forms_are_as_given() {
     let (mut equal, mut wrong) = (0, Vec::new());
     for case in cases() {

@@ -9,7 +9,6 @@ use sardonyx_core::xpath::clauses::{Clause, explain_clauses};
 use sardonyx_core::xpath::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
-use std::time::Instant;
 use xpath_common::{names, read, string, value, value_at};
 
 fn joined(document: &Document, text: &str) -> String {
@@ -307,10 +306,9 @@ fn hard_expressions_are_cheap() {
         (&wide, "count(//a[b = sum(//b) div 2000]) = 2000", 30),
         (&wide, "//a[count(//b) = 2000]", 30),
     ] {
-        let start = Instant::now();
         let (_, cost) = with_limit(document, text, u64::MAX);
         let per_node = cost / document.len() as u64;
-        assert!(per_node <= units_per_node, "{text}: {per_node} units a node, {:?}", start.elapsed());
+        assert!(per_node <= units_per_node, "{text}: {per_node} units a node");
     }
     // Nested descendants: polynomial, not exponential.
     let small = nested(60);

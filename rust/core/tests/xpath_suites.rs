@@ -119,8 +119,9 @@ fn jaxen_assertion(
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn jaxen_suite() {
-    let Some(root) = shared("data/suites/xpath10-jaxen") else { return };
+    let root = shared("data/suites/xpath10-jaxen");
     let tests = read(&fs::read(root.join("xml/test/tests.xml")).unwrap());
     let mut tally = Tally::new();
     for document_element in elements(&tests, tests.root_element()) {
@@ -215,8 +216,9 @@ fn unescape(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn libxml2_suite() {
-    let Some(root) = shared("data/suites/xpath10-libxml2") else { return };
+    let root = shared("data/suites/xpath10-libxml2");
     let mut documents: Vec<String> = fs::read_dir(root.join("docs"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -289,8 +291,9 @@ fn decode_base64(text: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn cases_from_complaints() {
-    let Some(path) = shared("cases/cases-dev.json") else { return };
+    let path = shared("cases/cases-dev.json");
     let mut tally = Tally::new();
     let cases: serde_json::Value = serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap();
     for case in cases.as_array().unwrap() {

@@ -363,8 +363,9 @@ fn seeds_are_queries() {
 }
 
 #[test]
+#[ignore = "needs ../shared"]
 fn applications_of_qt3_parse_or_name_what_is_missing() {
-    let Some(folder) = shared("data/suites/qt3/app") else { return };
+    let folder = shared("data/suites/qt3/app");
     let mut accepted = 0;
     let mut refused: BTreeMap<String, usize> = BTreeMap::new();
     for file in ["UseCaseR", "UseCaseSEQ", "UseCaseTREE", "UseCaseXMP", "XMark"] {

@@ -12,7 +12,6 @@ use sardonyx_core::xscl::ast::{Block, JoinQuery, Normal, Operand, OperatorKind, 
 use sardonyx_core::xscl::error::{XsclError, XsclErrorKind as Kind};
 use sardonyx_core::xscl::parser::parse;
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
 use xpath_common::{read, value_at};
 
 const NAMESPACES: &[(&str, &str)] = &[("p", "urn:p"), ("", "urn:d")];
@@ -546,22 +545,14 @@ fn refusals_say_where_and_why() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The error within a second, in a thread with a small stack.
-fn quickly(text: String) -> Result<String, XsclError> {
-    let shown: String = text.chars().take(60).collect();
-    let run = move || {
-        let start = Instant::now();
-        let outcome = parse(&text, &context()).map(|query| format!("{} blocks", query.blocks.len()));
-        (outcome, start.elapsed())
-    };
-    let thread = std::thread::Builder::new().stack_size(1 << 20).spawn(run).expect("a thread");
-    let (outcome, elapsed) = thread.join().expect("no panic");
-    assert!(elapsed < Duration::from_secs(5), "{shown}...: {elapsed:?}");
-    outcome
+fn on_a_small_stack(text: String) -> Result<String, XsclError> {
+    let run = move || parse(&text, &context()).map(|query| format!("{} blocks", query.blocks.len()));
+    std::thread::Builder::new().stack_size(1 << 20).spawn(run).expect("a thread").join().expect("no panic")
 }
 
+/// `benchmarks/worst_cases.py` measures that such texts take linear time.
 #[test]
-fn hostile_texts_cost_little() {
+fn huge_texts_do_not_overflow_the_stack() {
     const MIB: usize = 1 << 20;
     for text in [
         "[".repeat(MIB),
@@ -588,7 +579,7 @@ fn hostile_texts_cost_little() {
             format!("//a{}[b->x][c = '{literal}']{}", "[a".repeat(150), "][1]".repeat(150))
         },
     ] {
-        assert!(quickly(text).is_err());
+        assert!(on_a_small_stack(text).is_err());
     }
     // Large, and right.
     for text in [
@@ -605,7 +596,7 @@ fn hostile_texts_cost_little() {
         ),
     ] {
         let shown: String = text.chars().take(60).collect();
-        if let Err(error) = quickly(text) {
+        if let Err(error) = on_a_small_stack(text) {
             panic!("{shown}...: {error}");
         }
     }

@@ -1,19 +1,16 @@
-"""What waits while one call takes seconds, in a child process: `python -m tests.support.drivers.waiting CALL SECONDS`.
+"""Makes all other calls while one is in the core: `python -m tests.support.drivers.waiting CALL`.
 
 CALL is the long one: `match` of a costly filter, `transform` of a costly transformation, `match_batch` of both, or
-`publish_many` with a costly join. The output is JSON: how long that call took, how long each of the others took that
-were started meanwhile, which of them ended after it, and the longest time in which no Python ran at all.
+`publish_many` with a costly join. It would take hours, so a call that waits for it, or for its GIL, never returns.
 """
 
 import faulthandler
-import json
 import os
 import sys
 import tempfile
 import threading
 import time
 from collections.abc import Callable
-from itertools import count
 
 from sardonyx import Broker, BrokerSettings, Document, Limits
 
@@ -24,18 +21,14 @@ COSTLY = {
     "xscl": f"S//r[{CONDITION}]->x",
 }
 LONG = {"match": ("xpath",), "transform": ("xquery",), "match_batch": ("xpath", "xquery"), "publish_many": ("xscl",)}
-SAMPLE = 2_000  # elements of the documents by which the time is estimated
 TRANSFORMATIONS = 5_000
 SMALL = "<q><b1/></q>"
-
-
-def _document(elements: int) -> str:
-    return f"<r>{'<a/>' * elements}</r>"
+LARGE = f"<r>{'<a/>' * 1_000_000}</r>"
 
 
 def _broker(call: str) -> Broker:
     """Subscriptions of all languages, and what makes that call take long on large documents."""
-    broker = Broker(BrokerSettings(limits=Limits(cost_limit=10**12)))
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=10**15)))
     rows = [(f"t{number}", f"for $b in /q/b{number} return $b", "xquery") for number in range(TRANSFORMATIONS)]
     rows += [("filter", "//b1", "xpath"), ("join", "//q->x JOIN{x = y, 1 h} //z->y", "xscl")]
     rows += [(f"costly {language}", COSTLY[language], language) for language in LONG[call]]
@@ -43,21 +36,11 @@ def _broker(call: str) -> Broker:
     return broker
 
 
-def _long(broker: Broker, call: str, seconds: float) -> Callable[[], object]:
-    """A call that takes about so many seconds: its time grows with the square of the size of a document."""
-    names = (f"long{number}" for number in count())
-
-    def run(elements: int) -> float:
-        text = _document(elements)
-        started = time.perf_counter()
-        if call in ("match", "transform"):
-            getattr(broker, call)(text)
-        else:
-            getattr(broker, call)([Document(next(names), text, "S") for _ in range(4)], threads=1)
-        return time.perf_counter() - started
-
-    elements = int(SAMPLE * (seconds / min(run(SAMPLE) for _ in range(3))) ** 0.5)
-    return lambda: run(elements)
+def _long(broker: Broker, call: str) -> None:
+    if call in ("match", "transform"):
+        getattr(broker, call)(LARGE)
+    else:
+        getattr(broker, call)([Document("long", LARGE, "S")], threads=1)
 
 
 def _others(broker: Broker, folder: str) -> dict[str, Callable[[], object]]:
@@ -87,57 +70,33 @@ def _others(broker: Broker, folder: str) -> dict[str, Callable[[], object]]:
     }
 
 
-class Beat(threading.Thread):
-    """Runs all the time, and notes how long it could not."""
-
-    longest = 0.0
-
-    def run(self) -> None:
-        """Until the process ends."""
-        last = time.perf_counter()
-        while True:
-            time.sleep(0.005)
-            now = time.perf_counter()
-            self.longest = max(self.longest, now - last)
-            last = now
+def _spend(seconds: float, thread: threading.Thread) -> None:
+    """Let the long call use so much more CPU time."""
+    goal = time.process_time() + seconds
+    while thread.is_alive() and time.process_time() < goal:
+        time.sleep(0.01)
 
 
-def main(call: str, seconds: float) -> dict[str, object]:
-    """Measure."""
+def main(call: str, folder: str) -> str:
+    """Whether the long call was still running after all others had returned."""
     broker = _broker(call)
-    times: dict[str, tuple[float, float]] = {}
-
-    def start(name: str, what: Callable[[], object]) -> threading.Thread:
-        def timed() -> None:
-            started = time.perf_counter()
-            what()
-            times[name] = (started, time.perf_counter())
-
-        thread = threading.Thread(target=timed, daemon=True)
-        thread.start()
-        return thread
-
-    others = _others(broker, tempfile.mkdtemp())
+    others = _others(broker, folder)
     for name in ("match_batch", "publish", "ids"):  # the first call of its kind loads modules
         others[name]()
-    threads = [start("long", _long(broker, call, seconds))]
-    time.sleep(0.2)
-    beat = Beat(daemon=True)
-    beat.start()
-    for name, what in others.items():
-        threads.append(start(name, what))
-        time.sleep(0.02)
-    for thread in threads:
-        thread.join()
-    begun, ended = times.pop("long")
-    return {
-        "long": ended - begun,
-        "others": {name: end - start for name, (start, end) in times.items()},
-        "after": [name for name, (_, end) in times.items() if end > ended],
-        "pause": beat.longest,
-    }
+    long = threading.Thread(target=_long, args=(broker, call), daemon=True)
+    long.start()
+    _spend(1, long)
+    if call == "publish_many":
+        # Joins are serial, so this one may wait; but not with the GIL.
+        threading.Thread(target=others.pop("publish"), daemon=True).start()
+        _spend(0.1, long)
+    for other in others.values():
+        other()
+    return "running" if long.is_alive() else "ended"
 
 
 if __name__ == "__main__":
-    faulthandler.dump_traceback_later(20 + 5 * float(sys.argv[2]), exit=True)
-    print(json.dumps(main(sys.argv[1], float(sys.argv[2]))), flush=True)
+    faulthandler.dump_traceback_later(120, exit=True)
+    with tempfile.TemporaryDirectory() as scratch:
+        print(main(sys.argv[1], scratch), flush=True)
+    os._exit(0)

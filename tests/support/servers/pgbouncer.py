@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import psycopg
-import pytest
+
+from tests.support.shared_data import unavailable
 
 POOL_SIZE = 6
 
@@ -43,7 +44,7 @@ def pooled(database: str) -> Iterator[str]:
     """The URL of a pool that rotates through its server sessions. At the end none of them may have any state."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
-        (pytest.fail if os.environ.get("CI") else pytest.skip)("pgbouncer is not installed")
+        unavailable("pgbouncer is not installed")
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     target = " ".join(f"{key}={value}" for key, value in psycopg.conninfo.conninfo_to_dict(database).items())
