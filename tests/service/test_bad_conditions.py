@@ -27,25 +27,22 @@ from sardonyx.service.api import notifications
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery import endpoints
 from sardonyx.service.operations import server as running
-from sardonyx.service.operations import upkeep
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
-from sardonyx.service.settings import StreamSettings
-from sardonyx.store import Delivery, Store, match_waiting, tables
+from sardonyx.store import Delivery, Store, match_waiting, retention, tables
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, make
 
 
 def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Publishers take turns with deleting, and write more in each turn than is usually deleted."""
-    monkeypatch.setattr(upkeep, "_DELETED_AT_A_TIME", 10)
-    settings = ServiceSettings(data=tmp_path, streams={"s": StreamSettings(keep_days=1)})
-    delete, left = upkeep._delete_documents, list[int]()
-    with Store(settings.store_url) as store:
+    monkeypatch.setattr(retention, "_DELETED_AT_A_TIME", 10)
+    delete, left = retention._delete_documents, list[int]()
+    with Store(tmp_path / "store.db") as store:
         broker = store.broker()
 
         def publish(count: int) -> int:
-            start = upkeep._last_document(store)
+            start = retention._last_document(store)
             store.publish([Document(str(start + each), "<a/>", "s") for each in range(count)], broker)
             with store.reading() as connection:
                 return connection.scalar(sa.select(sa.func.count()).select_from(tables.document)) or 0
@@ -56,9 +53,9 @@ def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, mon
                 left.append(publish(40))
             return gaps
 
-        monkeypatch.setattr(upkeep, "_delete_documents", delete_in_turn)
+        monkeypatch.setattr(retention, "_delete_documents", delete_in_turn)
         publish(300)
-        upkeep.delete_old(store, settings, datetime.now(UTC) + timedelta(days=2), {})
+        retention.delete_old(store, {"s": 1}, datetime.now(UTC) + timedelta(days=2), {})
     assert left[-1] < 100
 
 

@@ -333,7 +333,7 @@ def test_an_endpoint_that_was_changed(opened: Open, monkeypatch: pytest.MonkeyPa
             await soon(lambda: (state := service.endpoint("e")) is not None and state.attempts)
             receiver.behave = breaks_off
             with monkeypatch.context() as broken:
-                broken.setattr(service.delivery._book, "_write", lambda *_: 1 / 0)
+                broken.setattr(service.delivery._journal, "write", lambda *_: 1 / 0)
                 with pytest.raises(ZeroDivisionError):
                     await endpoints.resume(service, "e")
             await endpoints.put(service, "e", f"{receiver.url}/new")

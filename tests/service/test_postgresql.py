@@ -16,12 +16,9 @@ from fastapi.routing import APIRoute
 from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.relational import install
-from sardonyx.service import ServiceSettings
 from sardonyx.service.api import notifications
 from sardonyx.service.delivery import endpoints
-from sardonyx.service.operations import upkeep
-from sardonyx.service.settings import StreamSettings
-from sardonyx.store import Delivery, Store, counting, search, tables
+from sardonyx.store import Delivery, Store, counting, retention, search, tables
 from sardonyx.store.claim import Claim
 from tests.service.conftest import Open, make, soon
 from tests.service.receiver import receiving
@@ -113,10 +110,9 @@ def test_an_acknowledged_change_applies_to_the_next_insert(database: str, tmp_pa
     asyncio.run(service.close())
 
 
-def test_upkeep(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upkeep(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Matches are counted in parts, silence is found, and old documents go, with a gap for whoever lacks them."""
     monkeypatch.setattr("sardonyx.store.counting._WRITTEN_AT_A_TIME", 1)
-    settings = ServiceSettings(data=tmp_path, streams={"s": StreamSettings(keep_days=1)})
     with Store(database) as store:
         with store.writing() as writing:
             writing.execute(sa.insert(tables.endpoint).values(endpoint_id="e", url="", secret="", cursor=1))
@@ -125,14 +121,14 @@ def test_upkeep(database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         store.publish([notice, *(Document(str(number), "<a/>", "s") for number in range(5))], store.broker())
         last = store.notifications()[-1][0]
         later = datetime.now(UTC) + timedelta(days=2)
-        assert upkeep.silent(store, later, learnt=True) == []
+        assert counting.silent(store, later, learnt=True) == []
         assert counting.count_matches(store, last)
         assert not counting.count_matches(store, last)
         with store.reading() as reading:
             assert reading.scalars(sa.select(tables.subscription.c.match_count)).all() == [5, 5]
-        assert {each.subscription_id for each in upkeep.silent(store, later, learnt=True)} == {"a", "b"}
+        assert {each.subscription_id for each in counting.silent(store, later, learnt=True)} == {"a", "b"}
         gaps: dict[str, int] = {}
-        upkeep.delete_old(store, settings, later, gaps)
+        retention.delete_old(store, {"s": 1}, later, gaps)
         assert gaps == {"e": last}
         assert {each.document_id for _, each in store.notifications()} == {"notice"}
 

@@ -19,7 +19,6 @@ from aiohttp.test_utils import TestServer
 from sardonyx import Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings, outgoing
-from sardonyx.service.console.summary import sources
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources import feeds, folders
 from sardonyx.service.sources import run as run_sources
@@ -138,7 +137,7 @@ def test_alerts_behind_the_links_of_a_feed_are_the_documents(tmp_path: Path) -> 
         (alert,) = stored(service)
         assert alert.document_id == "morven-2026-0412"
         assert alert.timestamp is not None
-        (state,) = sources(service)
+        (state,) = service.sources()
         assert state.error is not None
         assert "gone.xml answered 404" in state.error
         # It is tried again, less and less often; an alert that was published is not fetched again.
@@ -151,7 +150,7 @@ def test_alerts_behind_the_links_of_a_feed_are_the_documents(tmp_path: Path) -> 
         # The same identifier with another content is another document, and not lost.
         first, second = stored(service)
         assert second.document_id.startswith(f"{first.document_id}#")
-        assert sources(service)[0].error is None
+        assert service.sources()[0].error is None
 
     run(tmp_path, test, "cap")
 
@@ -162,7 +161,7 @@ def test_an_entry_whose_link_is_none_keeps_back_no_other(tmp_path: Path) -> None
         site.put("/a.xml", STORM, Content_Type="application/cap+xml")
         await reader.look()
         assert len(stored(service)) == 1
-        assert "'http://[b' is no link" in (sources(service)[0].error or "")
+        assert "'http://[b' is no link" in (service.sources()[0].error or "")
 
     run(tmp_path, test, "cap")
 
@@ -173,7 +172,7 @@ def test_links_to_pages_for_people_are_told_and_not_published(tmp_path: Path) ->
         site.put("/a.html", "<!doctype html><p>Hello", Content_Type="text/html; charset=utf-8")
         await reader.look()
         assert stored(service) == []
-        assert "give the stream the profile rss or atom" in (sources(service)[0].error or "")
+        assert "give the stream the profile rss or atom" in (service.sources()[0].error or "")
 
     run(tmp_path, test, "cap")
 
@@ -226,7 +225,7 @@ def test_an_alert_that_its_publisher_repairs_is_published(tmp_path: Path, monkey
         for path in ("/storm.xml", "/broken.xml"):
             site.put(path, STORM[:900], Content_Type="application/cap+xml")
         await reader.look()
-        assert "broken.xml cannot be read, and is fetched again" in (sources(service)[0].error or "")
+        assert "broken.xml cannot be read, and is fetched again" in (service.sources()[0].error or "")
         site.put("/storm.xml", STORM, Content_Type="application/cap+xml")
         for _ in range(6):
             await reader.look()
@@ -257,7 +256,7 @@ def test_a_source_goes_on_after_its_memory_could_not_be_written(
     async def go() -> None:
         service = Service(ServiceSettings(data=tmp_path / "data", streams={"s": {"sources": [{"folder": folder}]}}))
         reading = asyncio.create_task(run_sources(service))
-        await soon(lambda: sources(service) and sources(service)[0].succeeded_at)
+        await soon(lambda: service.sources() and service.sources()[0].succeeded_at)
         assert [each.document_id for each in stored(service)] == ["a.xml"]
         reading.cancel()
         await asyncio.gather(reading, return_exceptions=True)
@@ -275,10 +274,10 @@ def test_a_server_in_trouble_is_left_alone_longer_and_longer(tmp_path: Path) -> 
         assert (await reader.look()).total_seconds() == 7200
         site.put("/feed", "<rss><channel>")
         await reader.look()
-        assert "cannot be read" in (sources(service)[0].error or "")
+        assert "cannot be read" in (service.sources()[0].error or "")
         site.put("/feed", rss(item("1")))
         assert (await reader.look()).total_seconds() == 60
-        assert sources(service)[0].error is None
+        assert service.sources()[0].error is None
         assert len(stored(service)) == 1
 
     run(tmp_path, test)
@@ -310,7 +309,7 @@ def test_feeds_of_internal_networks_are_refused_unless_allowed(tmp_path: Path) -
         site.put("/feed", rss(item("1")))
         await reader.look()
         assert site.asked == []
-        assert "internal address" in (sources(service)[0].error or "")
+        assert "internal address" in (service.sources()[0].error or "")
 
     run(tmp_path, test, allowed="10.0.0.0/8")
 

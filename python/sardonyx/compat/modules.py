@@ -39,7 +39,6 @@ MOVED = {
     "service.search": "store.search",
     "service.summary": "service.console.summary",
     "service.trying": "service.backtesting",
-    "service.upkeep": "service.operations.upkeep",
     "service.webhooks": "service.delivery.webhooks",
     "service.worker": "service.delivery.worker",
     "spark.column_task": "spark.column.task",

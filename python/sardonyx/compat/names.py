@@ -57,6 +57,18 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx.service.access": _moved("service.access.keys", "Key Keys"),
     "sardonyx.service.areas": _moved("service.areas.selection", "Areas select"),
     "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
+    "sardonyx.service.summary": {
+        **_moved("store.activity", "Activity activity"),
+        **_moved("store.records", "SourceState"),
+        "brought": ("store.activity:batch_sizes", "sardonyx.store.activity.batch_sizes"),
+        "sources": ("store.queries:Queries.sources", "Service.sources"),
+    },
+    "sardonyx.service.upkeep": {
+        **_moved("store.counting", "Silence silent"),
+        "told": ("store.counting:mark_reported", "Service.watch"),
+        "forget": ("store.retention:delete_dead_letter", "sardonyx.store.retention.delete_dead_letter"),
+        **_adapted("upkeep", delete_old="Service.tidy"),
+    },
     "sardonyx.spark.pipeline": _moved("spark", "BatchReport run_pipeline"),
     "sardonyx.spark.sources": {**_SOURCES, **_adapted("spark_sources", empty_documents="run_pipeline")},
     "sardonyx.spark.versions": _moved(

@@ -33,17 +33,16 @@ from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
-from sardonyx.service.operations import upkeep
 from sardonyx.service.operations.metrics import Metrics
-from sardonyx.service.operations.opening import open_store
 from sardonyx.service.publishing import Publisher
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import match_waiting, notifications, search
+from sardonyx.store import match_waiting, notifications, retention, search
 from sardonyx.store.claim import Claim
-from sardonyx.store.counting import NOTICES, count_matches
+from sardonyx.store.counting import NOTICES, count_matches, mark_reported, silent
 from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.opening import open_store
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
@@ -80,11 +79,14 @@ class Service(Queries):
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
-        super().__init__(open_store(self.settings), self.settings.broker)
+        url, schema = self.settings.store_url, self.settings.schema_name
+        super().__init__(open_store(url, schema, is_in_data_folder=self.settings.store is None), self.settings.broker)
         search.prepare(self.store)
         self.population = LiveSubscriptions(self.store, self.settings)
         self.keys = Keys(self.store, self.settings, self.clock)
-        self.metrics = Metrics(self)
+        self.metrics = Metrics(self, self.settings.streams, lambda: self.broker)
+        self.metrics.gauge("sardonyx_event_streams", "Event streams that are open.", lambda: self.open_streams)
+        self.metrics.gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", self.free_bytes)
         self.log = Log(self.store)
         self.delivery = Dispatcher(
             self.store, self.log, self.clock, self.settings.allowed_networks, self._tell, self.metrics.answered
@@ -188,7 +190,7 @@ class Service(Queries):
         name = name or hashlib.blake2b(payload, digest_size=16).hexdigest()
         published = await self.publish(Document(name, payload, stream))
         if published.refused is None:
-            await asyncio.to_thread(upkeep.forget, self.store, dead_letter)
+            await asyncio.to_thread(retention.delete_dead_letter, self.store, dead_letter)
         return published
 
     def check(self) -> None:
@@ -335,20 +337,21 @@ class Service(Queries):
             while await asyncio.to_thread(count_matches, self.store, self.log.end, can_wait=not learnt):
                 pass
         now = self.clock.now()
-        for silence in await asyncio.to_thread(upkeep.silent, self.store, now, learnt=learnt):
+        for silence in await asyncio.to_thread(silent, self.store, now, learnt=learnt):
             name, since = silence.subscription_id, silence.since
             text = f"No document has matched the subscription {name} since {since:%Y-%m-%d %H:%M} UTC."
             await self._say("subscription-silent", {"subscription": name}, since, text, [name])
-            await asyncio.to_thread(upkeep.told, self.store, silence, now)
+            await asyncio.to_thread(mark_reported, self.store, silence, now)
 
     async def tidy(self) -> None:
         """Delete what is too old, look for unusual silence, and save the index."""
         gaps: dict[str, int] = {}
+        keep_days = {name: stream.keep_days for name, stream in self.settings.streams.items()}
         try:
-            await asyncio.to_thread(upkeep.delete_old, self.store, self.settings, self.clock.now(), gaps)
+            await asyncio.to_thread(retention.delete_old, self.store, keep_days, self.clock.now(), gaps)
         finally:
             for name in gaps:
-                await self.delivery.change(name, lambda _connection: None)
+                await self.delivery.change(name)
         await self.watch(learnt=True)
         await asyncio.to_thread(self.population.save)
         await asyncio.to_thread(self._publisher.between, self.joins.save)

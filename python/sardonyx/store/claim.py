@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from filelock import lock_descriptor
+
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, engines
 from sardonyx.store.namespace import Lock
@@ -22,14 +24,12 @@ _PATIENCE_SECONDS = 10.0
 @contextmanager
 def alone(folder: Path) -> Iterator[None]:
     """Keep services from starting on a folder. Raises `SettingsError` if one runs there."""
-    import fcntl  # which Windows lacks
-
+    # `FileLock` manages the file itself, but a file of this name may be the user's.
     file = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not lock_descriptor(file, blocking=False):
+            raise SettingsError(f"a service runs in {folder}; stop it first")
         yield
-    except BlockingIOError:
-        raise SettingsError(f"a service runs in {folder}; stop it first") from None
     finally:
         os.close(file)
 
@@ -86,11 +86,7 @@ class Claim:
         return True
 
     def _take(self) -> bool:
-        import fcntl  # which Windows lacks
-
-        try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not lock_descriptor(self._file, blocking=False):
             return False
         if self._connection is None:
             return True

@@ -1,4 +1,4 @@
-"""Counting the matches of subscriptions, as rarely as people allow.
+"""Match counts of subscriptions, and the subscriptions that have gone silent.
 
 Among a million subscriptions each count stands on a page of its own, and writing the page takes much longer than
 counting. So while many documents match, a million notifications are counted at once, in the order of the subscriptions:
@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 
-__all__ = ["NOTICES", "count_matches", "is_uncounted"]
+__all__ = ["NOTICES", "Silence", "count_matches", "is_uncounted", "mark_reported", "silent"]
 
 NOTICES = "notices"
 """The stream in which the service tells what people should know; its documents are no matches."""
@@ -26,6 +28,11 @@ _MANY = 1_000_000
 """So many are counted together."""
 _WRITTEN_AT_A_TIME = 2_000
 """Subscriptions whose counts are written in one transaction: publishers wait meanwhile."""
+_FEW_MATCHES = 5
+"""After fewer matches nobody knows how often a subscription matches."""
+_UNUSUAL = 10
+"""A silence that is so many times as long as usual is told."""
+_SHORT = timedelta(days=1)
 
 _state = tables.store.c
 _subscription, _document, _told = tables.subscription.c, tables.document.c, tables.notification.c
@@ -105,3 +112,47 @@ def is_uncounted() -> sa.ColumnElement[bool]:
         _told.number > counted,
         sa.func.coalesce(_document.stream, "") != NOTICES,
     ).exists()
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """A subscription that no document matches any more."""
+
+    subscription_id: str
+    """The subscription."""
+    since: datetime
+    """When the last document matched, or when it was registered."""
+
+
+def silent(store: Store, now: datetime, *, learnt: bool) -> list[Silence]:
+    """Subscriptions whose owners have to be told: those that nothing matched for as long as they said.
+
+    With `learnt` also those that used to match, and have not for ten times as long as usual, but at least a day.
+    """
+    last = sa.func.coalesce(_subscription.last_matched_at, _subscription.changed_at)
+    moment = sa.literal(now, sa.DateTime(timezone=True))
+    with store.reading() as connection:
+
+        def seconds(later: sa.ColumnElement[datetime], earlier: sa.ColumnElement[datetime]) -> sa.ColumnElement[Any]:
+            if connection.dialect.name == "sqlite":
+                return (sa.func.julianday(later) - sa.func.julianday(earlier)) * 86_400
+            return sa.extract("epoch", later - earlier)
+
+        silence = seconds(moment, last)
+        expected = _subscription.expect_every_seconds
+        found = sa.and_(expected.is_not(None), silence > expected)
+        if learnt:
+            usual = seconds(_subscription.last_matched_at, _subscription.first_matched_at) / _subscription.match_count
+            is_unusual = sa.and_(silence > _UNUSUAL * usual, silence > _SHORT.total_seconds())
+            found = found | sa.and_(expected.is_(None), _subscription.match_count >= _FEW_MATCHES, is_unusual)
+        asked = sa.select(_subscription.subscription_id, last.label("since")).where(
+            found, _subscription.silence_told_at.is_(None), ~is_uncounted()
+        )
+        return [Silence(name, since) for name, since in connection.execute(asked.limit(1000))]
+
+
+def mark_reported(store: Store, silence: Silence, now: datetime) -> None:
+    """Remember that the owner was told."""
+    known = _subscription.subscription_id == silence.subscription_id
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.subscription).where(known).values(silence_told_at=now))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import Any
 
 import sqlalchemy as sa
@@ -14,6 +15,7 @@ from sardonyx.store.records import (
     Attempt,
     Cause,
     EndpointState,
+    SourceState,
     StoredDocument,
     StoredLetter,
     StoredNotification,
@@ -118,6 +120,26 @@ class Queries:
         with self.store.reading() as connection:
             number: int | None = connection.scalar(asked)
         return number
+
+    def payloads(self, numbers: Sequence[int]) -> dict[int, bytes]:
+        """The payloads of some documents, by number."""
+        asked = sa.select(_document.number, _document.payload).where(_document.number.in_(numbers))
+        with self.store.reading() as connection:
+            return {row.number: row.payload for row in connection.execute(asked)}
+
+    def stored_streams(self, limit: int = 100) -> list[str]:
+        """The first streams that have documents, by name."""
+        found = [""]
+        with self.store.reading() as connection:
+            while len(found) <= limit and (stream := next_stream(connection, found[-1])):
+                found.append(stream)
+        return found[1:]
+
+    def sources(self) -> list[SourceState]:
+        """All feeds and folders that were read."""
+        asked = sa.select(*(tables.source.c[name] for name in SourceState.__dataclass_fields__))
+        with self.store.reading() as connection:
+            return [SourceState(*row) for row in connection.execute(asked.order_by(tables.source.c.source_id))]
 
     def story(self, number: int) -> Story | None:
         """What happened to a document, from its arrival to its delivery."""

@@ -15,6 +15,7 @@ __all__ = [
     "EndpointState",
     "Published",
     "Registered",
+    "SourceState",
     "StoredDocument",
     "StoredLetter",
     "StoredNotification",
@@ -263,3 +264,23 @@ class Backtest:
     """For each day (UTC) how many were tried and how many matched."""
     since: datetime | None
     """When the oldest of the tried documents came."""
+
+
+@dataclass(frozen=True, slots=True)
+class SourceState:
+    """A feed or folder, and how reading it goes."""
+
+    source_id: str
+    """Its URL or path."""
+    stream: str
+    """The stream that its documents join."""
+    checked_at: datetime | None
+    """When it was last looked at."""
+    succeeded_at: datetime | None
+    """When that last went well."""
+    due_at: datetime | None
+    """When it is looked at next."""
+    failures: int
+    """Failures in a row."""
+    error: str | None
+    """Why the last look failed."""

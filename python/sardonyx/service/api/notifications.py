@@ -54,7 +54,7 @@ def router(service: Service) -> APIRouter:
             return await _streaming(service, subscription_id, after, gap, deleted, _LINES)
         key = None if subscription_id is None else ("subscription_id", subscription_id)
         # Behind the end of the log others may still be writing smaller numbers.
-        found, now_deleted = await asyncio.to_thread(service.log.read_and_compare, after, service.log.end, limit, key)
+        found, now_deleted = await service.log.read(after, limit, key)
         if now_deleted > max(deleted, after):
             gap = now_deleted
         headers = None if gap is None else {"Sardonyx-Gap": str(gap)}

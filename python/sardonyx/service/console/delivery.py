@@ -13,11 +13,12 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
-from sardonyx.service.console.summary import brought, endpoint_names
 from sardonyx.service.delivery import endpoints
 from sardonyx.service.delivery.webhooks import Answer
-from sardonyx.service.operations import upkeep
 from sardonyx.service.service import Service
+from sardonyx.store import retention
+from sardonyx.store.activity import batch_sizes
+from sardonyx.store.endpoints import endpoint_names
 from sardonyx.store.records import Published
 
 __all__ = ["router"]
@@ -52,9 +53,9 @@ def _add_endpoints(routes: APIRouter, service: Service, pages: Pages) -> None:
             "endpoint.html",
             status=200 if error is None else 422,
             endpoint=known,
-            attempts=list(zip(attempts, brought(service, attempts), strict=True)),
+            attempts=list(zip(attempts, batch_sizes(service, attempts), strict=True)),
             answer=answer,
-            others=[name for name in endpoint_names(service) if name != endpoint_id],
+            others=[name for name in endpoint_names(service.store) if name != endpoint_id],
             error=error,
             # Whoever has it can write notifications that seem to come from here.
             has_secret=request.state.key.allows("subscribe"),
@@ -133,7 +134,7 @@ def _add_dead_letters(routes: APIRouter, service: Service, pages: Pages) -> None
         letters = await asyncio.to_thread(service.dead_letters, kind=kind, limit=_AT_ONCE)
         for letter in letters:
             if do == "discard":
-                await asyncio.to_thread(upkeep.forget, service.store, letter.number)
+                await asyncio.to_thread(retention.delete_dead_letter, service.store, letter.number)
             elif letter.has_payload:
                 answer = await service.replay(letter.number)
                 published += answer is not None and answer.refused is None
@@ -178,13 +179,13 @@ def _add_dead_letters(routes: APIRouter, service: Service, pages: Pages) -> None
         answer = await service.publish(Document(known[0], text, known[1]))
         gone = number if answer.refused is None else answer.dead_letter
         if gone is not None and (answer.refused is None or gone != number):
-            await asyncio.to_thread(upkeep.forget, service.store, gone)
+            await asyncio.to_thread(retention.delete_dead_letter, service.store, gone)
         return answer
 
     @routes.post("/dead-letters/{number}")
     async def again(request: Request, number: int, do: Text, text: Text = "") -> Response:
         if do == "discard":
-            await asyncio.to_thread(upkeep.forget, service.store, number)
+            await asyncio.to_thread(retention.delete_dead_letter, service.store, number)
             return RedirectResponse("/dead-letters", 303)
         text = text.replace("\r\n", "\n") if do == "correct" else ""
         answer = await (correct(number, text) if text else service.replay(number))

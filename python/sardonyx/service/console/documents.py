@@ -18,8 +18,9 @@ from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import as_text, lines
-from sardonyx.service.console.summary import activity, profile_of, sources, streams
+from sardonyx.service.console.summary import profile_of, streams
 from sardonyx.service.service import Service
+from sardonyx.store.activity import activity
 from sardonyx.store.counting import NOTICES
 from sardonyx.store.queries import MANY
 from sardonyx.store.records import StoredDocument
@@ -55,7 +56,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             request,
             "overview.html",
             activity=activity(service),
-            sources=sources(service),
+            sources=service.sources(),
             documents=newest(8),
             endpoints=service.endpoints(),
             streams=service.settings.streams,

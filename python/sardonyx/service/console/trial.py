@@ -35,9 +35,10 @@ from sardonyx.service.console.drawing import Drawing, drawn
 from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
-from sardonyx.service.console.summary import endpoint_names, streams
+from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
 from sardonyx.store import Delivery
+from sardonyx.store.endpoints import endpoint_names
 from sardonyx.store.records import Backtest, StoredSubscription
 
 __all__ = ["router"]
@@ -157,7 +158,7 @@ class Trial:
             formats=[Profile.load(name) for name in Profile.names()],
             streams=streams(self._service, fields.stream),
             offered=offered,
-            endpoints=endpoint_names(self._service),
+            endpoints=endpoint_names(self._service.store),
             answer=self._answer(fields, profile),
             error=error,
         )

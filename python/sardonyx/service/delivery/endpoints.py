@@ -5,30 +5,24 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Coroutine
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import wraps
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
-
-import sqlalchemy as sa
+from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service import outgoing
-from sardonyx.service.delivery.dispatcher import moved
 from sardonyx.service.delivery.webhooks import new_secret
-from sardonyx.store import Delivery, tables
+from sardonyx.service.service import Service
+from sardonyx.store import Delivery, endpoints, log
 from sardonyx.store.counting import NOTICES
 from sardonyx.store.records import EndpointState
-
-if TYPE_CHECKING:
-    from sardonyx.service.service import Service
 
 __all__ = ["pause", "put", "remove", "resume"]
 
 _Given = ParamSpec("_Given")
 _Made = TypeVar("_Made")
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,100}")
-_endpoint, _told, _subscription = tables.endpoint.c, tables.notification.c, tables.subscription.c
 
 
 def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Given, Coroutine[Any, Any, _Made]]:
@@ -64,20 +58,11 @@ async def put(
     if known is not None and url != known.url:
         # What went wrong at the former address says nothing of this one.
         values |= {"attempts": 0, "failing_since": None, "due_at": None}
-
-    def change(connection: sa.Connection) -> None:
-        if known is None:
-            end = sa.select(sa.func.coalesce(sa.func.max(_told.number), 0)).scalar_subquery()
-            new = {"endpoint_id": endpoint_id, "secret": secret or new_secret(), "cursor": end, **values}
-            connection.execute(sa.insert(tables.endpoint).values(new))
-        else:
-            connection.execute(sa.update(tables.endpoint).where(_endpoint.endpoint_id == endpoint_id).values(values))
-
-    await service.delivery.change(endpoint_id, change)
+    if known is None:
+        values["secret"] = secret or new_secret()
+    await service.delivery.change(endpoint_id, endpoints.create if known is None else endpoints.update, **values)
     await asyncio.to_thread(_tell_owner, service, endpoint_id, owner)
-    made = await asyncio.to_thread(service.endpoint, endpoint_id)
-    assert made is not None
-    return made
+    return await _known(service, endpoint_id)
 
 
 def _tell_owner(service: Service, endpoint_id: str, owner: str | None) -> None:
@@ -96,20 +81,8 @@ async def remove(service: Service, endpoint_id: str) -> int:
 
     Raises `SettingsError` if there is none, or subscriptions are delivered to it.
     """
-    user = await asyncio.to_thread(service.user_of, endpoint_id)
-    if user is not None:
-        raise SettingsError(f"the subscription {user!r} is delivered to {endpoint_id!r}; change it first")
     known = await _known(service, endpoint_id)
-
-    def change(connection: sa.Connection) -> None:
-        # Whoever registers subscriptions holds this row, and looks for the endpoint again afterwards.
-        connection.execute(sa.select(tables.store.c.version).with_for_update())
-        user = connection.scalar(sa.select(_subscription.subscription_id).where(_subscription.endpoint == endpoint_id))
-        if user is not None:
-            raise SettingsError(f"the subscription {user!r} is delivered to {endpoint_id!r} now; change it first")
-        connection.execute(sa.delete(tables.endpoint).where(_endpoint.endpoint_id == endpoint_id))
-
-    await service.delivery.change(endpoint_id, change)
+    await service.delivery.change(endpoint_id, endpoints.delete)
     await asyncio.to_thread(_tell_owner, service, endpoint_id, None)
     return known.waiting
 
@@ -117,14 +90,8 @@ async def remove(service: Service, endpoint_id: str) -> int:
 @_in_turn
 async def pause(service: Service, endpoint_id: str) -> EndpointState:
     """Deliver nothing until `resume`; everything waits. Raises `SettingsError`."""
-    await _known(service, endpoint_id)
-
-    def change(connection: sa.Connection) -> None:
-        works = (_endpoint.endpoint_id == endpoint_id) & _endpoint.paused_at.is_(None)
-        values = {"paused_at": service.clock.now(), "paused_reason": "somebody paused it"}
-        connection.execute(sa.update(tables.endpoint).where(works).values(values))
-
-    await service.delivery.change(endpoint_id, change)
+    values: dict[str, Any] = {"paused_at": service.clock.now(), "paused_reason": "somebody paused it"}
+    await service.delivery.change(endpoint_id, endpoints.update, unless_paused=True, **values)
     return await _known(service, endpoint_id)
 
 
@@ -141,25 +108,14 @@ async def resume(
     if after is None:
         after = known.cursor
     if newest or since is not None:
-        after = await asyncio.to_thread(_place, service, since)
+        after = await asyncio.to_thread(log.number_before, service.store, since)
     _, last = await asyncio.to_thread(service.ends)
     if after > max(last, known.cursor):
         raise SettingsError(f"after is {after}; the last notification has the number {last}")
-    await service.delivery.change(endpoint_id, moved(endpoint_id, after, service.clock.now()))
+    values: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
+    values |= {"attempts": 0, "cursor": after, "changed_at": service.clock.now()}
+    await service.delivery.change(endpoint_id, endpoints.update, **values)
     return await _known(service, endpoint_id)
-
-
-def _place(service: Service, since: datetime | None) -> int:
-    """The number before the first notification made since a time; without one the last number."""
-    last = sa.select(sa.func.coalesce(sa.func.max(_told.number), 0))
-    with service.store.reading() as connection:
-        found = None
-        if since is not None:
-            # SQLite keeps whole seconds, and compares them as text.
-            since = since.replace(microsecond=0)
-            since = since if since.year == 1 else since - timedelta(microseconds=1)
-            found = connection.scalar(sa.select(sa.func.min(_told.number)).where(_told.notified_at >= since))
-        return int(connection.scalar(last) or 0) if found is None else int(found) - 1
 
 
 async def _known(service: Service, endpoint_id: str) -> EndpointState:

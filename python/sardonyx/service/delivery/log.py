@@ -12,13 +12,11 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-import sqlalchemy as sa
 from pydantic_core import to_json
 
-from sardonyx.store import Store, tables
-from sardonyx.store.catalog import executor
+from sardonyx.store import Store, log
 from sardonyx.store.horizon import Horizon
-from sardonyx.store.queries import as_notification
+from sardonyx.store.log import Filter
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["Entry", "Follower", "Log", "as_fields"]
@@ -29,13 +27,9 @@ _INBOX = 1000
 _LOOK_SECONDS = 1.0
 """Other processes write too, and nobody says when."""
 _LOOKS = 25
-_MANY_FOLLOWED = 300
-LONGEST_PAYLOAD = 20_000
-"""Bytes of a document that comes with its notification; longer ones are to be fetched."""
 _FOREIGN = re.compile(rb"""\A<\?xml[^>]*?encoding\s*=\s*["'](?!utf-?8["']|us-ascii["'])""", re.IGNORECASE)
 
 _log = logging.getLogger("sardonyx")
-_told, _document = tables.notification.c, tables.document.c
 
 
 class Entry:
@@ -75,7 +69,7 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
 class Follower:
     """Reads the log from some place on, and waits at its end."""
 
-    def __init__(self, log: Log, key: tuple[str, str] | None, after: int, deleted: int) -> None:
+    def __init__(self, log: Log, key: Filter, after: int, deleted: int) -> None:
         self.position = after
         """The number of the last notification that was taken."""
         self.gap: int | None = None
@@ -129,9 +123,7 @@ class Follower:
         # What comes from now on is offered, and goes on where this ends.
         self._is_behind = False
         try:
-            found, deleted = await asyncio.to_thread(
-                self._log.read_and_compare, self.position, self._log.end, limit, self._key
-            )
+            found, deleted = await self._log.read(self.position, limit, self._key)
         except BaseException:
             self.fall_behind()
             raise
@@ -154,7 +146,7 @@ class Log:
         """Up to this number all notifications are there for good, and were offered to all followers."""
         self.is_closed = False
         self._store = store
-        self._followers: dict[tuple[str, str] | None, set[Follower]] = {}
+        self._followers: dict[Filter, set[Follower]] = {}
         self._written = asyncio.Event()
         self._horizon = Horizon(store.namespace)
         self._reading = asyncio.Lock()
@@ -176,7 +168,7 @@ class Log:
         self._written.set()
         return follower
 
-    def forget(self, follower: Follower, key: tuple[str, str] | None) -> None:
+    def forget(self, follower: Follower, key: Filter) -> None:
         """Offer nothing more to a follower."""
         others = self._followers.get(key, set())
         others.discard(follower)
@@ -198,7 +190,7 @@ class Log:
     async def start(self) -> None:
         """Find the end of the log as it is."""
         for _ in range(_LOOKS):
-            self.end = await asyncio.to_thread(self._safe_end)
+            self.end = await asyncio.to_thread(log.safe_end, self._store, self._horizon)
             if not self._horizon.is_waiting:
                 return
             # Others are writing. If that takes long, the log is read from its start.
@@ -226,11 +218,11 @@ class Log:
             await self._catch_up()
 
     async def _catch_up(self) -> None:
-        up_to = await asyncio.to_thread(self._safe_end)
+        up_to = await asyncio.to_thread(log.safe_end, self._store, self._horizon)
         while self.end < up_to:
             followed = set(self._followers)
             found = await asyncio.to_thread(self._read_followed, self.end, up_to, followed) if followed else []
-            by_key: dict[tuple[str, str] | None, list[Entry]] = {}
+            by_key: dict[Filter, list[Entry]] = {}
             for entry in found:
                 told = entry.notification
                 for key in (("endpoint", told.endpoint or ""), ("subscription_id", told.subscription_id), None):
@@ -246,47 +238,11 @@ class Log:
                     follower.fall_behind()
             self.end = found[-1].number if len(found) == _AT_A_TIME else up_to
 
-    def _read_followed(self, after: int, up_to: int, followed: AbstractSet[tuple[str, str] | None]) -> list[Entry]:
+    def _read_followed(self, after: int, up_to: int, followed: AbstractSet[Filter]) -> list[Entry]:
         """The next notifications that somebody follows, and perhaps others."""
-        names = [key[1] for key in followed if key is not None and key[0] == "subscription_id"]
-        if None in followed or len(names) > _MANY_FOLLOWED:
-            return self._select(after, up_to, _AT_A_TIME, sa.true())
-        wanted = sa.or_(_told.endpoint.is_not(None), _told.subscription_id.in_(names))
-        return self._select(after, up_to, _AT_A_TIME, wanted)
+        return [Entry(each) for each in log.read_any(self._store, after, up_to, _AT_A_TIME, followed)]
 
-    def read(self, after: int, up_to: int | None, limit: int, key: tuple[str, str] | None) -> list[Entry]:
-        """Notifications from the store, in their order."""
-        return self._select(after, up_to, limit, sa.true() if key is None else _told[key[0]] == key[1])
-
-    def read_and_compare(
-        self, after: int, up_to: int | None, limit: int, key: tuple[str, str] | None
-    ) -> tuple[list[Entry], int]:
-        """As `read`, with the greatest number of an old notification that was deleted until then."""
-        found = self.read(after, up_to, limit, key)
-        with self._store.reading() as connection:
-            return found, int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
-
-    def _select(self, after: int, up_to: int | None, limit: int, wanted: sa.ColumnElement[bool]) -> list[Entry]:
-        asked = sa.select(tables.notification).where(wanted, _told.number > after).order_by(_told.number).limit(limit)
-        if up_to is not None:
-            asked = asked.where(_told.number <= up_to)
-        with self._store.reading() as connection:
-            rows = connection.execute(asked).all()
-            # Once each, however many subscriptions a document matched.
-            short = sa.case((sa.func.length(_document.payload) <= LONGEST_PAYLOAD, _document.payload))
-            texts = sa.select(_document.number, _document.stream, short)
-            numbers = sorted({row.document for row in rows if row.document is not None})
-            found = connection.execute(texts.where(_document.number.in_(numbers))).all() if numbers else []
-        documents = {number: (stream or None, payload) for number, stream, payload in found}
-        return [Entry(as_notification(row, *documents.get(row.document, (None, None)))) for row in rows]
-
-    def _safe_end(self) -> int:
-        """The greatest number behind which no smaller one can appear any more.
-
-        SQLite has one writer at a time. In PostgreSQL a transaction may commit after others that took greater numbers.
-        """
-        if self._store.engine.dialect.name == "sqlite":
-            with self._store.reading() as connection:
-                return int(connection.scalar(sa.select(sa.func.max(_told.number))) or 0)
-        with self._store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-            return self._horizon.advance(executor(connection))
+    async def read(self, after: int, limit: int, key: Filter) -> tuple[list[Entry], int]:
+        """The next notifications up to `end`, and the highest number that retention had deleted by then."""
+        found, deleted = await asyncio.to_thread(log.read, self._store, after, self.end, limit, key)
+        return [Entry(each) for each in found], deleted

@@ -6,15 +6,15 @@ import logging
 import random
 from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Protocol
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
+from sardonyx.store.endpoints import Progress
 
-__all__ = ["Book", "Progress", "Tell", "Worker"]
+__all__ = ["Tell", "Worker"]
 
 _MOST = 100
 _MOST_BYTES = 256 * 1024
@@ -32,43 +32,12 @@ Tell = Callable[[str, str, datetime, str], Awaitable[None]]
 """Tells the owner of an endpoint: what happened, to which, since when, and the answer. Saying it again does nothing."""
 
 
-@dataclass(slots=True)
-class Progress:
-    """How far delivery to an endpoint is. The names are those of the columns of `endpoint`."""
-
-    endpoint_id: str
-    cursor: int
-    tried_up_to: int | None = None
-    attempts: int = 0
-    failing_since: datetime | None = None
-    due_at: datetime | None = None
-    paused_at: datetime | None = None
-    paused_reason: str | None = None
-    gap_up_to: int | None = None
-
-
-class Book(Protocol):
-    """Keeps what workers did."""
-
-    def note(self, progress: Progress) -> None:
-        """Keep how far delivery is."""
-
-    def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
-        """Keep a request and its answer."""
-
-    def told_gap(self, endpoint_id: str, up_to: int) -> None:
-        """Keep that the endpoint knows of a gap."""
-
-    def give_up(self, endpoint_id: str, entry: Entry, answer: Answer) -> None:
-        """Keep a notification that the endpoint refuses as a dead letter."""
-
-
 class Worker:
     """Delivers to one endpoint until it is paused or cancelled."""
 
     def __init__(
-        self, progress: Progress, url: str, keys: tuple[str, ...], log: Log, sender: Sender, clock: Clock, book: Book,
-        tell: Tell,
+        self, progress: Progress, url: str, keys: tuple[str, ...], log: Log, sender: Sender, clock: Clock,
+        journal: Journal, tell: Tell,
     ) -> None:  # fmt: skip
         self._progress = progress
         self._url = url
@@ -76,7 +45,7 @@ class Worker:
         self._log = log
         self._sender = sender
         self._clock = clock
-        self._book = book
+        self._journal = journal
         self._tell = tell
         self._waiting: deque[Entry] = deque()
         self._ahead: set[int] = set()
@@ -111,7 +80,7 @@ class Worker:
             )
             _log.warning(refused, self._progress.endpoint_id, up_to, answer)
         self._progress.gap_up_to = None
-        self._book.told_gap(self._progress.endpoint_id, up_to)
+        self._journal.told_gap(self._progress.endpoint_id, up_to)
         self._arrived(0)
 
     async def _deliver(self, follower: Follower) -> bool:
@@ -151,7 +120,7 @@ class Worker:
         if due_at is not None and due_at - self._clock.now() < _IMPLAUSIBLE:
             await self._clock.sleep_until(due_at)
         answer = await self._sender.post(self._url, self._keys, message)
-        self._book.record(self._progress.endpoint_id, message, answer)
+        self._journal.record(self._progress.endpoint_id, message, answer)
         self._progress.tried_up_to = None
         return answer
 
@@ -163,14 +132,14 @@ class Worker:
             count -= 1
         self._size = min(2 * self._size, _MOST)
         progress.attempts, progress.failing_since, progress.due_at = 0, None, None
-        self._book.note(progress)
+        self._journal.note(progress)
 
     async def _goes_on_without(self, follower: Follower, answer: Answer) -> bool:
         """Give up a notification that was refused often, if the endpoint takes one of another document."""
         refused = self._waiting[0]
         if _document(refused) != self._given_up and not await self._takes_another(follower, refused):
             return False
-        self._book.give_up(self._progress.endpoint_id, refused, answer)
+        self._journal.give_up(self._progress.endpoint_id, refused, answer)
         self._given_up = _document(refused)
         self._arrived(1)
         return True
@@ -189,7 +158,7 @@ class Worker:
         entry = others[further % len(others)]
         message = Message.of([entry])
         answer = await self._sender.post(self._url, self._keys, message)
-        self._book.record(self._progress.endpoint_id, message, answer)
+        self._journal.record(self._progress.endpoint_id, message, answer)
         if answer.is_taken:
             self._ahead.add(entry.number)
         return answer.is_taken
@@ -219,7 +188,7 @@ class Worker:
             progress.paused_at, progress.paused_reason, progress.due_at = now, str(answer), None
         elif lasted >= _TOLD_AFTER:
             await self._tell("endpoint-failing", progress.endpoint_id, since, str(answer))
-        self._book.note(progress)
+        self._journal.note(progress)
 
 
 def _document(entry: Entry) -> tuple[int | None, str]:

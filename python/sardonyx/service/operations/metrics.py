@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
-import sqlalchemy as sa
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from sardonyx.broker import Broker
 from sardonyx.service.delivery.webhooks import Answer
-from sardonyx.store import tables
-from sardonyx.store.queries import MANY
+from sardonyx.store.queries import MANY, Queries
 from sardonyx.store.records import Published
-
-if TYPE_CHECKING:
-    from sardonyx.service.service import Service
 
 __all__ = ["Metrics"]
 
@@ -26,10 +21,10 @@ _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 
 class Metrics:
     """The metrics of one service, in the format of Prometheus. No label has a value for each subscription."""
 
-    def __init__(self, service: Service) -> None:
-        self._streams = set(service.settings.streams)
+    def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker]) -> None:
+        self._streams = set(streams)
         self.registry = CollectorRegistry()
-        self.registry.register(_State(service))
+        self.registry.register(_State(queries, broker))
         self._documents = Counter(
             "sardonyx_documents", "Documents by what became of them.", ["stream", "outcome"], registry=self.registry
         )
@@ -44,8 +39,10 @@ class Metrics:
             "sardonyx_publish_seconds", "To match and write a group of documents.", buckets=_SECONDS,
             registry=self.registry,
         )  # fmt: skip
-        streams = Gauge("sardonyx_event_streams", "Event streams that are open.", registry=self.registry)
-        streams.set_function(lambda: service.open_streams)
+
+    def gauge(self, name: str, description: str, read: Callable[[], float]) -> None:
+        """Add a gauge that is read at each scrape."""
+        Gauge(name, description, registry=self.registry).set_function(read)
 
     def published(self, published: Iterable[Published]) -> None:
         """Count documents that were published."""
@@ -72,24 +69,18 @@ class Metrics:
 class _State(Collector):
     """What the store and the index say when somebody looks."""
 
-    def __init__(self, service: Service) -> None:
-        self._service = service
-
-    def describe(self) -> Iterable[Metric]:
-        """Nothing: making it would ask the store."""
-        return ()
+    def __init__(self, queries: Queries, broker: Callable[[], Broker]) -> None:
+        self._queries, self._broker = queries, broker
 
     def collect(self) -> Iterator[Metric]:
         """The state as it is."""
-        stats = self._service.broker.stats()
-        endpoints = self._service.endpoints()
-        sources = sa.select(tables.source.c.source_id, tables.source.c.succeeded_at)
-        with self._service.store.reading() as connection:
-            reached = {row.source_id: row.succeeded_at for row in connection.execute(sources)}
+        stats = self._broker().stats()
+        endpoints = self._queries.endpoints()
+        reached = {each.source_id: each.succeeded_at for each in self._queries.sources()}
         for name, text, value in (
             ("sardonyx_subscriptions", "Subscriptions that are matched.", stats["subscriptions"]),
             ("sardonyx_index_bytes", "Size of the index.", stats["index_bytes"]),
-            ("sardonyx_index_generation", "The generation of the index.", self._service.broker.generation),
+            ("sardonyx_index_generation", "The generation of the index.", self._broker().generation),
             (
                 "sardonyx_notifications_waiting",
                 f"Notifications that endpoints wait for, at most {MANY:,} each.",
@@ -105,11 +96,10 @@ class _State(Collector):
                 "Endpoints that nothing is delivered to.",
                 sum(endpoint.paused_at is not None for endpoint in endpoints),
             ),
-            ("sardonyx_disk_free_bytes", "Room on the disk of the data folder.", self._service.free_bytes()),
         ):
             yield GaugeMetricFamily(name, text, value)
         letters = GaugeMetricFamily("sardonyx_dead_letters", f"The newest {MANY:,} dead letters.", labels=["kind"])
-        for cause in self._service.causes():
+        for cause in self._queries.causes():
             letters.add_metric([cause.kind], cause.count)
         yield letters
         success = GaugeMetricFamily(

@@ -6,7 +6,6 @@ import logging
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store, engines, search
 from sardonyx.store.catalog import Catalog
 from sardonyx.store.horizon import check_sequence
@@ -17,15 +16,14 @@ __all__ = ["open_store"]
 _log = logging.getLogger("sardonyx")
 
 
-def open_store(settings: ServiceSettings) -> Store:
+def open_store(url: str, schema: str | None, *, is_in_data_folder: bool) -> Store:
     """Open the store, or create it. Raises `SettingsError`, before writing, if the service cannot work there."""
-    if settings.is_postgresql:
-        return Store(settings.store_url, schema=settings.schema_name, precheck=_check_postgresql)
-    if settings.store is not None:
-        return Store(settings.store_url, precheck=lambda catalog: _check_sqlite(catalog, settings.store_url))
-    # It holds the secrets of endpoints.
-    Path(settings.store_url).touch(mode=0o600)
-    store = Store(settings.store_url, precheck=search.has_index)
+    if url.startswith(("postgresql://", "postgresql+")):
+        return Store(url, schema=schema, precheck=_check_postgresql)
+    if not is_in_data_folder:
+        return Store(url, precheck=lambda catalog: _check_sqlite(catalog, url))
+    Path(url).touch(mode=0o600)  # it holds the secrets of endpoints
+    store = Store(url, precheck=search.has_index)
     engines.enable_wal(store.engine)
     return store
 

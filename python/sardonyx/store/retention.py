@@ -1,97 +1,45 @@
-"""What has to be done from time to time: finding silence, and deleting what is old."""
+"""Retention: deletes old documents, notifications, attempts and dead letters."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store, tables
-from sardonyx.store.counting import NOTICES, is_uncounted
+from sardonyx.store.counting import NOTICES
 from sardonyx.store.queries import next_stream
 
-__all__ = ["Silence", "delete_old", "forget", "silent", "told"]
+__all__ = ["delete_dead_letter", "delete_old"]
 
 _AT_A_TIME = 20_000
 _DELETED_AT_A_TIME = 500
 _MOST_DELETED_AT_A_TIME = 100_000
-_FEW_MATCHES = 5
-"""After fewer matches nobody knows how often a subscription matches."""
-_UNUSUAL = 10
-"""A silence that is so many times as long as usual is told."""
-_SHORT = timedelta(days=1)
 _KEPT_DAYS = {NOTICES: 30.0}
 _UNFINISHED = (tables.waiting_document, tables.notification_batch)
 
-_subscription, _document, _told = tables.subscription.c, tables.document.c, tables.notification.c
+_document, _told = tables.document.c, tables.notification.c
 _endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c
 
 
-@dataclass(frozen=True, slots=True)
-class Silence:
-    """A subscription that no document matches any more."""
-
-    subscription_id: str
-    """The subscription."""
-    since: datetime
-    """When the last document matched, or when it was registered."""
-
-
-def silent(store: Store, now: datetime, *, learnt: bool) -> list[Silence]:
-    """Subscriptions whose owners have to be told: those that nothing matched for as long as they said.
-
-    With `learnt` also those that used to match, and have not for ten times as long as usual, but at least a day.
-    """
-    last = sa.func.coalesce(_subscription.last_matched_at, _subscription.changed_at)
-    moment = sa.literal(now, sa.DateTime(timezone=True))
-    with store.reading() as connection:
-
-        def seconds(later: sa.ColumnElement[datetime], earlier: sa.ColumnElement[datetime]) -> sa.ColumnElement[Any]:
-            if connection.dialect.name == "sqlite":
-                return (sa.func.julianday(later) - sa.func.julianday(earlier)) * 86_400
-            return sa.extract("epoch", later - earlier)
-
-        silence = seconds(moment, last)
-        expected = _subscription.expect_every_seconds
-        found = sa.and_(expected.is_not(None), silence > expected)
-        if learnt:
-            usual = seconds(_subscription.last_matched_at, _subscription.first_matched_at) / _subscription.match_count
-            is_unusual = sa.and_(silence > _UNUSUAL * usual, silence > _SHORT.total_seconds())
-            found = found | sa.and_(expected.is_(None), _subscription.match_count >= _FEW_MATCHES, is_unusual)
-        asked = sa.select(_subscription.subscription_id, last.label("since")).where(
-            found, _subscription.silence_told_at.is_(None), ~is_uncounted()
-        )
-        return [Silence(name, since) for name, since in connection.execute(asked.limit(1000))]
-
-
-def told(store: Store, silence: Silence, now: datetime) -> None:
-    """Remember that the owner was told."""
-    known = _subscription.subscription_id == silence.subscription_id
-    with store.writing() as connection:
-        connection.execute(sa.update(tables.subscription).where(known).values(silence_told_at=now))
-
-
-def forget(store: Store, dead_letter: int) -> None:
+def delete_dead_letter(store: Store, dead_letter: int) -> None:
     """Remove a dead letter."""
     with store.writing() as connection:
         connection.execute(sa.delete(tables.dead_letter).where(_letter.number == dead_letter))
 
 
-def delete_old(store: Store, settings: ServiceSettings, now: datetime, gaps: dict[str, int]) -> None:
+def delete_old(store: Store, keep_days: Mapping[str, float | None], now: datetime, gaps: dict[str, int]) -> None:
     """Delete documents that are older than their stream keeps them, with their notifications.
 
-    Streams that the settings do not name keep everything: the store may have been there before the service.
+    Streams that `keep_days` does not name keep everything: the store may have been there before the service.
     Adds to `gaps` the endpoints that had not received some of these, each with the number of the last one; those are
     there also after an error.
     """
     stream: str | None = _next_stream(store, None)
     last, size = _last_document(store), _DELETED_AT_A_TIME
     while stream is not None:
-        days = settings.streams[stream].keep_days if stream in settings.streams else _KEPT_DAYS.get(stream)
+        days = keep_days.get(stream, _KEPT_DAYS.get(stream))
         while days is not None and (numbers := _old_documents(store, stream, now, days, size)):
             gaps.update(_delete_documents(store, numbers))
             if store.engine.dialect.name != "sqlite":

@@ -1,0 +1,105 @@
+"""`Journal`: buffers the outcomes of delivery, and saves them in batches."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Callable
+from dataclasses import replace
+
+from sardonyx.service.delivery.log import Entry
+from sardonyx.service.delivery.webhooks import Answer, Message
+from sardonyx.store import Store, endpoints
+from sardonyx.store.endpoints import Outcomes, Progress
+
+_WRITE_SECONDS = 0.1
+"""After a crash, what was delivered in this time is delivered again."""
+_REPAIR_SECONDS = 5.0
+_log = logging.getLogger("sardonyx")
+
+
+class Journal:
+    """Collects what workers did, and writes it together."""
+
+    def __init__(self, store: Store, on_answer: Callable[[Answer], None]) -> None:
+        self._store = store
+        self._on_answer = on_answer
+        self._new = Outcomes()
+        self._unsaved: deque[Outcomes] = deque()
+        self._news = asyncio.Event()
+        self._writing = asyncio.Lock()
+        self._is_closed = False
+
+    def note(self, progress: Progress) -> None:
+        """Keep how far delivery is."""
+        self._new.progress[progress.endpoint_id] = replace(progress)
+        self._news.set()
+
+    def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
+        """Keep a request and its answer."""
+        self._on_answer(answer)
+        self._new.attempts.append(
+            {
+                "endpoint": endpoint_id,
+                "first_notification": message.first,
+                "last_notification": message.last,
+                "attempted_at": answer.started,
+                "duration_ms": answer.duration.total_seconds() * 1000,
+                "status": answer.status,
+                "answer": answer.text,
+            }
+        )
+        self._news.set()
+
+    def told_gap(self, endpoint_id: str, up_to: int) -> None:
+        """Keep that the endpoint knows of a gap."""
+        self._new.reported_gaps[endpoint_id] = up_to
+
+    def give_up(self, endpoint_id: str, entry: Entry, answer: Answer) -> None:
+        """Keep a notification that the endpoint refuses as a dead letter."""
+        told = entry.notification
+        self._new.dead_letters.append(
+            {
+                "document": told.document,
+                "subscription_id": told.subscription_id,
+                "kind": "refused_by_endpoint",
+                "message": f"the endpoint {endpoint_id} refuses the notification, and takes later ones: {answer}",
+                "document_id": told.document_id,
+                "stream": told.stream,
+                "endpoint": endpoint_id,
+                "notification": told.number,
+            }
+        )
+        self._news.set()
+
+    async def run(self) -> None:
+        """Write what there is from time to time, until it is closed."""
+        while not self._is_closed:
+            await self._news.wait()
+            await asyncio.sleep(_WRITE_SECONDS)
+            try:
+                await self.write()
+            except Exception:  # noqa: BLE001  it is tried again, and logged
+                _log.exception("delivery goes on, but how far it is cannot be written")
+                await asyncio.sleep(_REPAIR_SECONDS)
+
+    def close(self) -> None:
+        """Let `run` end when it has written."""
+        self._is_closed = True
+        self._news.set()
+
+    async def write(self) -> None:
+        """Write what there is; after an error it is kept for the next time."""
+        async with self._writing:
+            self._news.clear()
+            if self._new != Outcomes():
+                self._unsaved.append(self._new)
+                self._new = Outcomes()
+            try:
+                while self._unsaved:
+                    await asyncio.to_thread(endpoints.save, self._store, self._unsaved[0])
+                    self._unsaved.popleft()
+            except BaseException:
+                self._news.set()
+                raise

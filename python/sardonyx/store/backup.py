@@ -1,0 +1,53 @@
+"""Verified, atomic copies of a SQLite store."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import uuid
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from sardonyx.errors import SettingsError
+from sardonyx.system.durable import fsync_path
+
+
+@contextmanager
+def _reading(source: Path) -> Iterator[sqlite3.Connection]:
+    """A read-only connection; errors of SQLite within the block become `SettingsError`."""
+    try:
+        with closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=ro", uri=True)) as connection:
+            yield connection
+    except sqlite3.Error as error:
+        raise SettingsError(f"{source}: {error}") from None
+
+
+def identity(source: Path) -> str:
+    """The identity of a store. Raises `SettingsError` for any other file."""
+    with _reading(source) as connection:
+        return str(connection.execute("SELECT max(identity) FROM store").fetchone()[0])
+
+
+def copy_store(source: Path, target: Path) -> int:
+    """Copy a store, which may be in use, to a new file; returns its size. Raises `SettingsError`."""
+    identity(source)
+    if target.exists():
+        raise SettingsError(f"{target} is there already; nothing is overwritten")
+    aside = target.with_name(f".{target.name}-{uuid.uuid4().hex}")
+    # It holds the secrets of endpoints.
+    aside.touch(mode=0o600)
+    try:
+        with _reading(source) as given, closing(sqlite3.connect(aside)) as copy:
+            given.backup(copy)
+            copy.execute("PRAGMA journal_mode = DELETE")
+            (state,) = copy.execute("PRAGMA quick_check").fetchone()
+        if state != "ok":
+            raise SettingsError(f"{source} is damaged: {state}")
+        fsync_path(aside)
+        # Another file of this name is not replaced.
+        os.link(aside, target)
+        fsync_path(target.parent)
+    finally:
+        aside.unlink(missing_ok=True)
+    return target.stat().st_size

@@ -1,0 +1,94 @@
+"""Webhook endpoints, their cursors, and the record of delivery attempts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError
+from sardonyx.store import Store, tables
+
+_endpoint, _subscription, _document = tables.endpoint.c, tables.subscription.c, tables.document.c
+
+
+@dataclass(slots=True)
+class Progress:
+    """How far delivery to an endpoint is. The names are those of the columns of `endpoint`."""
+
+    endpoint_id: str
+    cursor: int
+    tried_up_to: int | None = None
+    attempts: int = 0
+    failing_since: datetime | None = None
+    due_at: datetime | None = None
+    paused_at: datetime | None = None
+    paused_reason: str | None = None
+    gap_up_to: int | None = None
+
+
+@dataclass(slots=True)
+class Outcomes:
+    """What delivery has done since it last saved."""
+
+    progress: dict[str, Progress] = field(default_factory=dict)
+    reported_gaps: dict[str, int] = field(default_factory=dict)
+    attempts: list[dict[str, Any]] = field(default_factory=list)
+    dead_letters: list[dict[str, Any]] = field(default_factory=list)
+
+
+def load(store: Store, **wanted: str) -> list[Any]:
+    """The rows of all endpoints, or of those with the given column values."""
+    with store.reading() as connection:
+        return list(connection.execute(sa.select(tables.endpoint).filter_by(**wanted)))
+
+
+def endpoint_names(store: Store) -> list[str]:
+    """The names of all endpoints."""
+    with store.reading() as connection:
+        return list(connection.scalars(sa.select(_endpoint.endpoint_id).order_by(_endpoint.endpoint_id)))
+
+
+def create(store: Store, endpoint_id: str, **values: Any) -> None:
+    """Add an endpoint whose cursor is the end of the log."""
+    end = sa.select(sa.func.coalesce(sa.func.max(tables.notification.c.number), 0)).scalar_subquery()
+    with store.writing() as connection:
+        connection.execute(sa.insert(tables.endpoint).values(endpoint_id=endpoint_id, cursor=end, **values))
+
+
+def update(store: Store, endpoint_id: str, *, unless_paused: bool = False, **values: Any) -> None:
+    """Set columns of an endpoint."""
+    statement = sa.update(tables.endpoint).filter_by(endpoint_id=endpoint_id).values(values)
+    with store.writing() as connection:
+        connection.execute(statement.filter_by(paused_at=None) if unless_paused else statement)
+
+
+def delete(store: Store, endpoint_id: str) -> None:
+    """Remove an endpoint. Raises `SettingsError` if a subscription uses it."""
+    with store.writing() as connection:
+        # Registration locks this row too, so it cannot add a subscription meanwhile.
+        connection.execute(sa.select(tables.store.c.version).with_for_update())
+        user = connection.scalar(sa.select(_subscription.subscription_id).filter_by(endpoint=endpoint_id).limit(1))
+        if user is not None:
+            raise SettingsError(f"the subscription {user!r} is delivered to {endpoint_id!r}; change it first")
+        connection.execute(sa.delete(tables.endpoint).filter_by(endpoint_id=endpoint_id))
+
+
+def save(store: Store, outcomes: Outcomes) -> None:
+    """Write cursors, attempts and dead letters in one transaction."""
+    # Retention sets `gap_up_to`, perhaps at this moment.
+    columns = Progress.__dataclass_fields__.keys() - {"endpoint_id", "gap_up_to"}
+    rows = [{"name": name, **{key: getattr(each, key) for key in columns}} for name, each in outcomes.progress.items()]
+    with store.writing() as connection:
+        if rows:
+            connection.execute(sa.update(tables.endpoint).filter_by(endpoint_id=sa.bindparam("name")), rows)
+        for name, up_to in outcomes.reported_gaps.items():
+            reported = sa.update(tables.endpoint).filter_by(endpoint_id=name, gap_up_to=up_to)
+            connection.execute(reported.values(gap_up_to=None))
+        if outcomes.attempts:
+            connection.execute(sa.insert(tables.attempt), outcomes.attempts)
+        for letter in outcomes.dead_letters:
+            if_kept = sa.select(_document.number).filter_by(number=letter["document"]).scalar_subquery()
+            connection.execute(sa.insert(tables.dead_letter).values({**letter, "document": if_kept}))

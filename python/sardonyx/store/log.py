@@ -1,0 +1,72 @@
+"""Reads of the notification log by number."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime, timedelta
+
+import sqlalchemy as sa
+
+from sardonyx.store import Store, tables
+from sardonyx.store.catalog import executor
+from sardonyx.store.horizon import Horizon
+from sardonyx.store.queries import as_notification
+from sardonyx.store.records import StoredNotification
+
+_MANY_FOLLOWED = 300
+LONGEST_PAYLOAD = 20_000
+"""Bytes of a document that comes with its notification; longer ones are to be fetched."""
+Filter = tuple[str, str] | None
+"""A column (`endpoint` or `subscription_id`) and its value; None selects all notifications."""
+_Page = list[StoredNotification]
+_notification, _document = tables.notification.c, tables.document.c
+
+
+def read(store: Store, after: int, up_to: int, limit: int, key: Filter) -> tuple[_Page, int]:
+    """The next notifications, and the highest number that retention had deleted when they were read."""
+    found = _select(store, after, up_to, limit, sa.true() if key is None else _notification[key[0]] == key[1])
+    with store.reading() as connection:
+        return found, int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+
+
+def read_any(store: Store, after: int, up_to: int, limit: int, keys: Collection[Filter]) -> _Page:
+    """The next notifications that pass one of the filters, and perhaps others."""
+    names = [key[1] for key in keys if key is not None and key[0] == "subscription_id"]
+    wanted = sa.or_(_notification.endpoint.is_not(None), _notification.subscription_id.in_(names))
+    return _select(store, after, up_to, limit, sa.true() if None in keys or len(names) > _MANY_FOLLOWED else wanted)
+
+
+def _select(store: Store, after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool]) -> _Page:
+    asked = sa.select(tables.notification).where(wanted, _notification.number > after, _notification.number <= up_to)
+    with store.reading() as connection:
+        rows = connection.execute(asked.order_by(_notification.number).limit(limit)).all()
+        # Once each, however many subscriptions a document matched.
+        short = sa.case((sa.func.length(_document.payload) <= LONGEST_PAYLOAD, _document.payload))
+        texts = sa.select(_document.number, _document.stream, short)
+        numbers = sorted({row.document for row in rows if row.document is not None})
+        found = connection.execute(texts.where(_document.number.in_(numbers))).all() if numbers else []
+    documents = {number: (stream or None, payload) for number, stream, payload in found}
+    return [as_notification(row, *documents.get(row.document, (None, None))) for row in rows]
+
+
+def safe_end(store: Store, horizon: Horizon) -> int:
+    """The number up to which no notification can appear any more. SQLite, with its single writer, needs no horizon."""
+    if store.engine.dialect.name == "sqlite":
+        return number_before(store, None)
+    with store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
+        return horizon.advance(executor(connection))
+
+
+def number_before(store: Store, since: datetime | None) -> int:
+    """The number before the first notification made since a time; without one the last number."""
+    last = sa.select(sa.func.coalesce(sa.func.max(_notification.number), 0))
+    with store.reading() as connection:
+        found = None
+        if since is not None:
+            # SQLite keeps whole seconds, and compares them as text.
+            since = since.replace(microsecond=0)
+            since = since if since.year == 1 else since - timedelta(microseconds=1)
+            found = connection.scalar(
+                sa.select(sa.func.min(_notification.number)).where(_notification.notified_at >= since)
+            )
+        return int(connection.scalar(last) or 0) if found is None else int(found) - 1
