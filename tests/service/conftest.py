@@ -93,12 +93,16 @@ def nothing_waits_for_the_database(service: Service) -> Iterator[None]:
     assert not asked, asked[0]
 
 
+def client_of(service: Service, **options: Any) -> TestClient:
+    """A client with an admin key; `with` runs the service."""
+    key = (service.settings.data / "key").read_text().strip()
+    return TestClient(create_app(service), headers={"Authorization": f"Bearer {key}"}, **options)
+
+
 @pytest.fixture
 def client(service: Service) -> Iterator[TestClient]:
     """A client with a key that allows everything."""
-    key = (service.settings.data / "key").read_text().strip()
-    headers = {"Authorization": f"Bearer {key}"}
-    with nothing_waits_for_the_database(service), TestClient(create_app(service), headers=headers) as made:
+    with nothing_waits_for_the_database(service), client_of(service) as made:
         yield made
 
 

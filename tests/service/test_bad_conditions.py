@@ -21,7 +21,6 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.service import ServiceSettings
-from sardonyx.service.access import gate
 from sardonyx.service.access.keys import Keys
 from sardonyx.service.api import notifications
 from sardonyx.service.clock import Clock
@@ -31,7 +30,7 @@ from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
 from sardonyx.store import Delivery, Store, match_waiting, retention, tables
 from tests.service.clock import SimulatedClock
-from tests.service.conftest import Open, listening, make
+from tests.service.conftest import Open, client_of, listening, make
 
 
 def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -190,13 +189,13 @@ def test_a_store_of_a_later_version(tmp_path: Path) -> None:
         Store(path)
 
 
-def test_a_large_request_alone(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_request_alone(tmp_path: Path) -> None:
     """Nobody has to wait for room that there will never be: an import goes to a file, and a document may be large."""
-    monkeypatch.setattr(gate, "_HELD_BYTES", 10)
     headers = {"Content-Type": "application/x-ndjson"}
     lines = b'{"subscription_id": "1", "query": "/a"}'
-    assert client.post("/v1/subscriptions", content=lines, headers=headers).json()["registered"] == 1
-    assert client.put("/v1/streams/s/documents/1", content=b"<a>more than ten</a>").status_code == 200
+    with client_of(make(tmp_path, limits={"buffered_bytes": 10})) as client:
+        assert client.post("/v1/subscriptions", content=lines, headers=headers).json()["registered"] == 1
+        assert client.put("/v1/streams/s/documents/1", content=b"<a>more than ten</a>").status_code == 200
 
 
 def test_a_system_that_allows_fewer_files_than_it_says(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -214,12 +213,11 @@ def test_a_system_that_allows_fewer_files_than_it_says(monkeypatch: pytest.Monke
     assert given == [16_384]
 
 
-def test_requests_share_the_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_requests_share_the_memory(tmp_path: Path) -> None:
     """While many large requests come slowly, others are asked to wait; then there is room again."""
-    monkeypatch.setattr(gate, "_HELD_BYTES", 1000)
 
     async def run() -> None:
-        async with listening(make(tmp_path)) as client:
+        async with listening(make(tmp_path, limits={"buffered_bytes": 1000})) as client:
             half, goes_on = asyncio.Event(), asyncio.Event()
 
             async def parts() -> Any:

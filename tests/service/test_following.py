@@ -13,7 +13,7 @@ import pytest
 
 from sardonyx import Document, Subscription
 from sardonyx.service import Service
-from sardonyx.service.access import gate
+from sardonyx.service.access import bodies
 from sardonyx.service.operations import server as running
 from tests.service.conftest import Open, listening, make
 
@@ -121,7 +121,7 @@ def test_a_reader_that_comes_while_the_log_is_read(opened: Open, monkeypatch: py
 
 def test_requests_that_are_too_large_or_too_slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are refused, and the service goes on."""
-    monkeypatch.setattr(gate, "_SILENT_SECONDS", 0.2)
+    monkeypatch.setattr(bodies, "_SILENT_SECONDS", 0.2)
     monkeypatch.setattr(running, "_HEADER_SECONDS", 0.2)
 
     async def run() -> None:

@@ -15,6 +15,8 @@ from fastapi import FastAPI
 from sardonyx import __version__
 from sardonyx.service import api
 from sardonyx.service.access.gate import Gate
+from sardonyx.service.access.head import Head
+from sardonyx.service.access.proxy import PublicUrl
 from sardonyx.service.api.shortcut import Shortcut
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
@@ -57,6 +59,10 @@ def create_app(service: Service) -> FastAPI:
     add_handlers(app)
     app.add_middleware(Shortcut, service=service)
     app.add_middleware(Gate, service=service)
+    app.add_middleware(Head)
+    if service.settings.public_url is not None:
+        app.add_middleware(PublicUrl, url=service.settings.public_url)
+        app.servers = [{"url": service.settings.public_url}]
     _complete_description(app)
     return app
 

@@ -2,19 +2,25 @@
 
 from __future__ import annotations
 
+import threading
+import time
 import warnings as python_warnings
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from datetime import date
+from itertools import islice
+from typing import Any
 
 from sardonyx.broker import Broker
-from sardonyx.errors import DocumentError
+from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.areas.geometry import read_area, swapped
 from sardonyx.service.areas.selection import Areas, document_area, select
+from sardonyx.service.settings import RequestLimits
+from sardonyx.store import history
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest
 
@@ -25,7 +31,9 @@ Select = Callable[[Document, Sequence[str]], Sequence[str]]
 ProfileOf = Callable[[str | None], Profile | None]
 """Gives the format of a stream."""
 
-_AT_A_TIME = 200
+_LARGE_DOCUMENT = threading.Lock()
+"""Concurrent backtests hold one large document in memory between them."""
+_LARGE_BYTES = 1024 * 1024
 _SHOWN = 100
 _TRIED_FOR_WARNING = 1000
 
@@ -34,39 +42,58 @@ def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
     return subscription_ids
 
 
-def backtest(queries: Queries, draft: Subscription, documents: int, select: Select = _all) -> Backtest:
+def backtest(
+    queries: Queries,
+    limits: RequestLimits,
+    draft: Subscription,
+    documents: int,
+    select: Select = _all,
+    is_enough: Callable[[], bool] = lambda: False,
+) -> Backtest:
     """Which of the newest stored documents a draft would have matched; of its stream only, if it has one.
 
     `select` leaves out those that are about other areas. A join is tried with each document alone, so it matches none.
-    Raises `SubscriptionError`.
+    It stops at one of the `limits`, or after a match if `is_enough()`. Raises `SubscriptionError`.
     """
     broker = Broker(queries.broker_settings)
     with python_warnings.catch_warnings():
         # That it can never match shows in the answer.
         python_warnings.simplefilter("ignore")
         broker.register(draft)
-    tried = 0
+    tried = undecided = size = 0
     matched: list[int] = []
     per_day: dict[date, tuple[int, int]] = {}
-    before: int | None = None
-    since = None
-    while tried < documents:
-        listed = queries.documents(stream=draft.stream, before=before, limit=min(_AT_A_TIME, documents - tried))
-        rows = [row for each in listed if (row := queries.document(each.number))]
-        if not rows:
+    since = cut_short = None
+    scale = max(1, documents / 1000)
+    deadline = time.thread_time() + scale * limits.backtest_seconds
+    for row in islice(history.newest_documents(queries.store, draft.stream), max(documents, 0)):
+        size += row.size
+        is_too_large = size > scale * limits.backtest_bytes
+        if tried and (is_too_large or time.thread_time() > deadline):
+            cut_short = "limits.backtest_bytes" if is_too_large else "limits.backtest_seconds"
             break
-        given = [Document(str(row.number), row.payload, row.stream or None) for row in rows]
-        for row, tried_on, names in zip(rows, given, broker.match_batch(given).ids(), strict=True):
-            found = names and select(tried_on, names)
-            day = row.received_at.date()
-            total, fitting = per_day.get(day, (0, 0))
-            per_day[day] = (total + 1, fitting + bool(found))
-            if found:
-                matched.append(row.number)
-        tried += len(rows)
-        before, since = rows[-1].number, rows[-1].received_at
-    shown = [document for number in matched[:_SHOWN] if (document := queries.document(number)) is not None]
-    return Backtest(tried, len(matched), tuple(shown), per_day, since)
+        with _LARGE_DOCUMENT if row.size > _LARGE_BYTES else nullcontext():
+            found = _matches(queries, broker, row, select)
+        tried, undecided, since = tried + 1, undecided + (found is None), row.received_at
+        total, fitting = per_day.get(since.date(), (0, 0))
+        per_day[since.date()] = (total + 1, fitting + bool(found))
+        if found:
+            matched.append(row.number)
+            if is_enough():
+                break
+    shown = queries.documents(numbers=matched[:_SHOWN], limit=_SHOWN)
+    return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, undecided)
+
+
+def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool | None:
+    """Whether a stored document would have notified; None if the draft cannot be evaluated on it."""
+    payload = row.payload or history.payload_of(queries.store, row.number)
+    document = Document(str(row.number), payload, row.stream or None)
+    try:
+        names = broker.match(document)
+    except (DocumentError, EvaluationError):
+        return None
+    return bool(names and select(document, names))
 
 
 def with_area(
@@ -104,6 +131,10 @@ class _Places:
             self._elsewhere += 1
         return names
 
+    def is_enough(self) -> bool:
+        """Whether a document has named a place in the area, which rules out a hint."""
+        return self._is_here
+
     def hint(self) -> str | None:
         """What may be wrong with the area, if documents name places, but none in it."""
         if self._is_here or not self._elsewhere:
@@ -113,21 +144,26 @@ class _Places:
         return f"{found} Are latitude and longitude swapped?" if self._is_swapped else found
 
 
-def misplaced(queries: Queries, draft: Subscription, area: str, profile_of: ProfileOf) -> str | None:
+def misplaced(
+    queries: Queries, limits: RequestLimits, draft: Subscription, area: str, profile_of: ProfileOf
+) -> str | None:
     """What may be wrong with an area, if documents that a draft matches name places, but none of them in the area."""
     places = _Places(area, profile_of)
-    backtest(queries, draft, _TRIED_FOR_WARNING, places.note)
+    backtest(queries, limits, draft, _TRIED_FOR_WARNING, places.note, places.is_enough)
     return places.hint()
 
 
-def warnings(queries: Queries, subscription: Subscription, area: str | None, profile_of: ProfileOf) -> list[str]:
+def warnings(
+    queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, profile_of: ProfileOf
+) -> list[str]:
     """A warning if a subscription would have told of none of the stored documents; joins are not tried."""
     if subscription.language == "xscl":
         return []
     places = None if area is None else _Places(area, profile_of)
-    found = backtest(queries, subscription, _TRIED_FOR_WARNING, _all if places is None else places.note)
+    note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
+    found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)
     if found.matched or not found.tried:
         hint = None if places is None else places.hint()
         return [] if hint is None else [hint]
     where = "" if subscription.stream is None else f" of the stream {subscription.stream}"
-    return [f"it matches none of the last {found.tried:,} documents{where}"]
+    return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats])]

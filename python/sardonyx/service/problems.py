@@ -16,7 +16,7 @@ from starlette.requests import ClientDisconnect
 from sardonyx.errors import DocumentError, SardonyxError, SettingsError, SubscriptionError, SubscriptionFileError
 from sardonyx.model import DeadLetter
 from sardonyx.service.publishing import BusyError
-from sardonyx.store.failures import DATABASE_ERRORS, failure_of
+from sardonyx.store.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
 
@@ -83,7 +83,7 @@ def documented(*statuses: int) -> dict[int | str, dict[str, Any]]:
     content = {"application/problem+json": {"schema": {"$ref": "#/components/schemas/ProblemDetails"}}}
     return {
         status: {"description": _TITLES[status], "content": content}
-        for status in sorted({400, 401, 403, 408, 413, 422, 503, *statuses})
+        for status in sorted({400, 401, 403, 408, 413, 415, 422, 429, 503, *statuses})
     }
 
 
@@ -113,6 +113,8 @@ def problem_of(error: Exception) -> Problem:
     failure = failure_of(error)
     if failure == "disk_full" or (isinstance(error, OSError) and error.errno == errno.ENOSPC):
         return Problem(507, "disk_full", "nothing can be stored; delivery goes on", {"Retry-After": "60"})
+    if failure == "out_of_range":
+        return Problem(422, "invalid_field", "a number or time in the request is out of range")
     if failure == "io_error":
         _log.error("the disk does not take what is written to the store", exc_info=error)
         said = "the disk does not take what is written: it is full or damaged, or a limit for files is reached"
@@ -134,5 +136,5 @@ def add_handlers(app: FastAPI) -> None:
         return problem_of(error).response()
 
     expected = (HTTPException, RequestValidationError, BusyError, SardonyxError, ClientDisconnect, OSError)
-    for kind in (*expected, *DATABASE_ERRORS, Exception):
+    for kind in (*expected, *DATABASE_ERRORS, *VALUE_ERRORS, Exception):
         app.add_exception_handler(kind, answer)

@@ -228,7 +228,11 @@ class Service(Queries):
         self._refresh("xscl" in (subscription.language, known and known.subscription.language))
         area = None if wishes is None else wishes.area
         lag = self.population.update_database()
-        warnings = (*report.warnings, *lag, *backtesting.warnings(self, subscription, area, self.profile))
+        warnings = (
+            *report.warnings,
+            *lag,
+            *backtesting.warnings(self, self.settings.limits, subscription, area, self.profile),
+        )
         return Registered(subscription.subscription_id, report.generation, known is None, warnings)
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -302,17 +306,26 @@ class Service(Queries):
         said = self.broker.explain(subscription, document)
         return said if area is None else backtesting.with_area(said, subscription, document, area, self.profile)
 
-    def backtest(self, draft: Subscription, *, documents: int = 1000, area: str | None = None) -> Backtest:
-        """Which of the newest stored documents a draft would have matched. Raises `SubscriptionError`."""
+    def backtest(
+        self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True
+    ) -> Backtest:
+        """Which of the newest stored documents a draft would have matched, within `settings.limits`.
+
+        With `payloads` the matches in the result have their bytes. Raises `SubscriptionError`.
+        """
         draft = self.population.complete(draft)
         own = Areas()
         own.update({draft.subscription_id: area})
-        return backtesting.backtest(
+        found = backtesting.backtest(
             self,
+            self.settings.limits,
             draft,
             documents,
             lambda document, names: select(document, self.profile(document.stream), names, own, lambda _: draft),
         )
+        if payloads:
+            return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
+        return found
 
     def profile(self, stream: str | None) -> Profile | None:
         """The format of a stream, if it has one."""

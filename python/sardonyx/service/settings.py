@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
+from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network
 from pathlib import Path
 from typing import Annotated, Any, Self
+from urllib.parse import urlsplit
 
 import yaml
-from pydantic import AfterValidator, Field, model_validator
+from pydantic import AfterValidator, Field, HttpUrl, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.system.locations import local_path
 
-__all__ = ["ServiceSettings", "SourceSettings", "StreamSettings"]
+__all__ = ["RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings"]
 
 _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
 
@@ -59,6 +62,34 @@ class StreamSettings(Settings, frozen=True):
     keep_days: float | None = Field(default=30, gt=0, description="Days that documents are kept. `null`: for ever.")
 
 
+class RequestLimits(Settings, frozen=True):
+    """Limits on HTTP requests. Those on a single document or query are in `broker.limits`."""
+
+    request_documents: int = Field(
+        default=50_000, ge=1, description="Documents in one request: JSON lines, archive members or envelope contents."
+    )
+    body_bytes: int = Field(default=8 * 2**20, ge=1024, description="Size of a JSON or form body.")
+    import_bytes: int = Field(default=4 * 2**30, ge=1, description="Size of an uploaded file of subscriptions.")
+    buffered_bytes: int = Field(
+        default=256 * 2**20, ge=1, description="Memory for the bodies of all requests in progress; beyond it, 429."
+    )
+    backtest_bytes: int = Field(
+        default=256 * 2**20, ge=1, description="Stored bytes that a backtest reads, per 1,000 documents requested."
+    )
+    backtest_seconds: float = Field(
+        default=2, gt=0, description="CPU time of a backtest, per 1,000 documents requested."
+    )
+
+
+def _public_url(value: str) -> str:
+    """The URL as a browser would normalise it, without a trailing slash."""
+    with suppress(ValueError):
+        url = str(HttpUrl(value)).rstrip("/")
+        if re.fullmatch(r"https?://[^/@]+(/[\w.~%@+-]+)*", url):
+            return url
+    raise PydanticCustomError("url", "It must be like https://example.org/alerts, without user, query or fragment")
+
+
 class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_by_name=True):
     """How `sardonyx serve` works.
 
@@ -81,6 +112,17 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         default="127.0.0.1", description="The address to listen on. By default only this machine can connect."
     )
     port: int = Field(default=8484, ge=0, le=65535, description="The port to listen on; 0 takes a free one.")
+    public_url: Annotated[str, AfterValidator(_public_url)] | None = Field(
+        default=None,
+        description="The URL that users see behind a reverse proxy, such as `https://example.org/alerts`. Links, "
+        "redirects and the session cookie follow it. By default they follow each request.",
+    )
+    trusted_proxies: tuple[IPv4Network | IPv6Network, ...] | None = Field(
+        default=None,
+        description="Addresses or networks whose `X-Forwarded-Proto` and `X-Forwarded-For` count. By default those in "
+        "the environment variable `FORWARDED_ALLOW_IPS`, or else localhost.",
+    )
+    limits: RequestLimits = Field(default_factory=RequestLimits, description="Limits on HTTP requests.")
     streams: Mapping[str, StreamSettings] = Field(default_factory=dict, description="Streams by name.")
     allowed_networks: tuple[IPv4Network | IPv6Network, ...] = Field(
         default=(),
@@ -99,6 +141,11 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     def is_postgresql(self) -> bool:
         """Whether the store is in PostgreSQL."""
         return (self.store or "").startswith(("postgresql://", "postgresql+"))
+
+    @property
+    def root_path(self) -> str:
+        """The sub-path of `public_url`, such as `/alerts`; empty if there is none."""
+        return urlsplit(self.public_url or "").path
 
     @property
     def store_url(self) -> str:

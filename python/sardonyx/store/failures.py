@@ -7,9 +7,11 @@ from typing import Literal
 from sqlalchemy import exc
 
 DATABASE_ERRORS = (exc.DBAPIError, exc.TimeoutError)
+VALUE_ERRORS = (exc.StatementError, OverflowError)
+"""What a parameter can raise that its column cannot hold."""
 
 
-def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "unavailable"] | None:
+def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "out_of_range", "unavailable"] | None:
     """Why a database operation failed; None for any other error. Unavailable: restarting, locked or unreachable."""
     if isinstance(error, exc.TimeoutError):
         return "unavailable"
@@ -17,6 +19,8 @@ def failure_of(error: BaseException) -> Literal["disk_full", "io_error", "unavai
     code = getattr(cause, "sqlite_errorname", None) or getattr(cause, "sqlstate", None) or ""
     if code in ("SQLITE_FULL", "53100"):
         return "disk_full"
+    if isinstance(cause, OverflowError) or code in ("22003", "22008", "22009"):  # number, time, UTC offset
+        return "out_of_range"
     if code.startswith("SQLITE_IOERR"):
         return "io_error"
     if not isinstance(error, exc.DBAPIError):

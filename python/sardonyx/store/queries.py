@@ -91,6 +91,7 @@ class Queries:
         after: int | None = None,
         limit: int = 50,
         only_matched: bool = False,
+        numbers: list[int] | None = None,
     ) -> list[StoredDocument]:
         """The newest documents first; `before` a number for the next page, `after` one for what is new."""
         asked = sa.select(*_DOCUMENT).order_by(_document.number.desc()).limit(limit)
@@ -100,6 +101,8 @@ class Queries:
             asked = asked.where(_document.number < before)
         if after is not None:
             asked = asked.where(_document.number > after)
+        if numbers is not None:
+            asked = asked.where(_document.number.in_(numbers))
         if only_matched:
             asked = asked.where(sa.exists().where(_notification.document == _document.number))
         with self.store.reading() as connection:

@@ -264,6 +264,16 @@ class Backtest:
     """For each day (UTC) how many were tried and how many matched."""
     since: datetime | None
     """When the oldest of the tried documents came."""
+    cut_short: str | None = None
+    """The setting whose limit ended the backtest early."""
+    undecided: int = 0
+    """On how many documents the draft could not be evaluated, for example because of `cost_limit`."""
+
+    @property
+    def caveats(self) -> list[str]:
+        """Why the result may be incomplete, for messages."""
+        found = [f"it could not be evaluated on {self.undecided:,} of them"] if self.undecided else []
+        return [*found, f"the trial was cut short by {self.cut_short}"] if self.cut_short else found
 
 
 @dataclass(frozen=True, slots=True)

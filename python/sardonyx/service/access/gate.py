@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 
 from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.datastructures import Headers
+from starlette.exceptions import HTTPException
+from starlette.requests import ClientDisconnect
 from starlette.responses import HTMLResponse
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
+from sardonyx.service.access.bodies import Body, BodyLimit, MemoryBudget, Reservation
 from sardonyx.service.access.keys import needed
-from sardonyx.service.problems import Problem
+from sardonyx.service.access.validation import check_url, checked_body
+from sardonyx.service.problems import Problem, problem_of
 
 if TYPE_CHECKING:
     from sardonyx.service.service import Service
@@ -21,17 +24,11 @@ __all__ = ["COOKIE", "Gate"]
 
 COOKIE = "sardonyx"
 _SIGN_IN = """<!doctype html><html lang="en"><meta charset="utf-8"><title>Sign in · Sardonyx</title>
-<meta name="viewport" content="width=device-width"><link rel="stylesheet" href="/static/console.css">
+<meta name="viewport" content="width=device-width"><link rel="stylesheet" href="{root}/static/console.css">
 <main><h1>Sign in</h1><p>Open the link that <code>sardonyx serve</code> printed when it started. It works once. For
 another, press <b>Sign in with another browser</b> at the end of any page where you are signed in.</p></main></html>"""
-_SILENT_SECONDS = 20.0
-"""A body that stops coming for so long will not come."""
-_WHOLE_SECONDS = 600.0
-_HELD_BYTES = 512 * 1024 * 1024
-"""What all requests together may have in memory while they come and are answered."""
-_WITH_SUBSCRIPTION = ("/v1/subscriptions/", "/subscriptions/", "/feed-address/", "/remove-subscription/")
-_IMPORT_BYTES = 4 * 1024 * 1024 * 1024
-_OTHER_BYTES = 8 * 1024 * 1024
+_PARSED_WEIGHT = 24
+"""Parsed JSON takes up to this many times the memory of its text."""
 
 
 class _AnyText(PathConvertor):
@@ -49,8 +46,14 @@ class Gate:
     def __init__(self, app: ASGIApp, service: Service) -> None:
         self._app = app
         self._service = service
-        self._document_bytes = service.settings.broker.limits.document_bytes
-        self._held = _Held()
+        limits, document_bytes = service.settings.limits, service.settings.broker.limits.document_bytes
+        self._budget = MemoryBudget(limits.buffered_bytes)
+        self._document = BodyLimit(document_bytes, "broker.limits.document_bytes", 1)
+        # Escaping makes a document longer as a JSON line.
+        self._batch = self._document._replace(size=2 * document_bytes)
+        self._import = BodyLimit(limits.import_bytes, "limits.import_bytes", 0)  # goes to a file
+        self._fields = BodyLimit(limits.body_bytes, "limits.body_bytes", _PARSED_WEIGHT)
+        self._sign_in = _SIGN_IN.format(root=service.settings.root_path)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check a request, and pass it on."""
@@ -58,36 +61,43 @@ class Gate:
             await self._app(scope, receive, send)
             return
         headers = Headers(scope=scope)
+        memory = Reservation(self._budget)
         try:
-            if "\n" in scope["path"] and not scope["path"].startswith(_WITH_SUBSCRIPTION):
-                # Routes would leave it out at the end of a name.
-                raise Problem(400, "line_break", "the path has a line break")
             self._check_key(scope, headers)
-            most = self._most(scope["method"], scope["path"])
-            length = headers.get("content-length", "0")
-            if length.isdecimal() and int(length) > most:
-                raise _too_large(most)
-        except Problem as problem:
-            is_person = problem.status_code == 401 and "text/html" in headers.get("accept", "")
-            await (HTMLResponse(_SIGN_IN, 401) if is_person else problem.response())(scope, receive, send)
-            return
-        has_body = "transfer-encoding" in headers or length != "0"
-        if not has_body:
+            check_url(scope)
+            receive = await self._limited(scope, headers, receive, memory)
+        except (HTTPException, ClientDisconnect) as error:
+            response = problem_of(error).response()
+            if response.status_code == 401 and "text/html" in headers.get("accept", ""):
+                response = HTMLResponse(self._sign_in, 401)
+            await response(scope, receive, send)
+        else:
             await self._app(scope, receive, send)
-            return
-        # An import goes to a file.
-        body = _Body(receive, most, _Held() if most == _IMPORT_BYTES else self._held)
-        try:
-            await self._app(scope, body.receive, send)
         finally:
-            body.forget()
+            memory.release()
+
+    async def _limited(self, scope: Scope, headers: Headers, receive: Receive, memory: Reservation) -> Receive:
+        """The body as routes get it. Those that unpack it find `body_limit` and `memory` in `request.state`."""
+        limit = self._limit(scope["method"], scope["path"])
+        scope.setdefault("state", {}).update(body_limit=limit, memory=memory)
+        length = headers.get("content-length", "0")
+        if length.isdecimal():
+            limit.check(int(length))
+        # A route that needs no key reads no body: anonymous clients cannot fill the budget.
+        if "key" not in scope["state"] or (length == "0" and "transfer-encoding" not in headers):
+            return receive
+        body = Body(receive, ",".join(headers.getlist("content-encoding")), limit, memory)
+        has_fields = limit is self._fields and scope["method"] != "GET"
+        return await checked_body(scope, body.receive) if has_fields else body.receive
 
     def _check_key(self, scope: Scope, headers: Headers) -> None:
         method, path = scope["method"], scope["path"]
         wanted = needed(method, path)
         if wanted is None:
             return
-        secret = headers.get("authorization", "").removeprefix("Bearer ").strip()
+        scheme, _, token = headers.get("authorization", "").strip().rpartition(" ")
+        # Another scheme, such as Basic, is meant for a proxy.
+        secret = token if scheme.strip().lower() in ("bearer", "") else ""
         if not secret and method == "GET" and scope["query_string"]:
             # Feed readers can send no headers.
             secret = parse_qs(scope["query_string"].decode("latin-1")).get("key", [""])[0]
@@ -107,11 +117,10 @@ class Gate:
         # Open streams call `is_authorized` to notice that their key was revoked or has expired.
         scope.setdefault("state", {}).update(key=key, is_authorized=lambda: self._service.keys.find(secret) is not None)
 
-    def _most(self, method: str, path: str) -> int:
+    def _limit(self, method: str, path: str) -> BodyLimit:
         if path.startswith("/v1/streams/"):
-            # Of many documents in one request each may have this size, and JSON makes text longer.
-            return self._document_bytes if method == "PUT" else 2 * self._document_bytes
-        return _IMPORT_BYTES if path == "/v1/subscriptions" else _OTHER_BYTES
+            return self._document if method == "PUT" else self._batch
+        return self._import if path == "/v1/subscriptions" else self._fields
 
 
 def _is_feed(scope: Scope, subscription_id: str) -> bool:
@@ -126,50 +135,3 @@ def _is_own_page(headers: Headers) -> bool:
     if site is not None:
         return site in ("same-origin", "none")
     return headers.get("origin", "").partition("://")[2] == headers.get("host")
-
-
-def _too_large(most: int) -> Problem:
-    return Problem(413, "too_large", f"the request has more than {most:,} bytes", {"Connection": "close"})
-
-
-class _Held:
-    """The bytes of requests that are in memory."""
-
-    size = 0
-
-
-class _Body:
-    """The body of a request while it comes."""
-
-    def __init__(self, receive: Receive, most: int, held: _Held) -> None:
-        self._held = held
-        self._receive = receive
-        self._most = most
-        self._size = 0
-        self._is_whole = False
-        self._end = asyncio.get_running_loop().time() + _WHOLE_SECONDS
-
-    async def receive(self) -> Message:
-        """The next part; raises `Problem` for too much, and when nothing comes."""
-        if self._is_whole:
-            return await self._receive()
-        try:
-            async with asyncio.timeout_at(min(self._end, asyncio.get_running_loop().time() + _SILENT_SECONDS)):
-                message = await self._receive()
-        except TimeoutError:
-            raise Problem(408, "too_slow", "the rest of the request did not come", {"Connection": "close"}) from None
-        size = len(message.get("body", b""))
-        self._size += size
-        self._held.size += size
-        self._is_whole = not message.get("more_body", False)
-        if self._size > self._most:
-            raise _too_large(self._most)
-        # One alone may be larger, as imports and the settings allow; asked to come again, it never could.
-        if self._held.size > max(_HELD_BYTES, self._size):
-            said = f"requests of {self._held.size:,} bytes are being received, and {_HELD_BYTES:,} have room; ask again"
-            raise Problem(429, "busy", said, {"Retry-After": "1", "Connection": "close"})
-        return message
-
-    def forget(self) -> None:
-        """It is no longer in memory."""
-        self._held.size -= self._size

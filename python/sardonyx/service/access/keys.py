@@ -151,6 +151,10 @@ class Keys:
         self._codes.add(code)
         return code
 
+    def has_code(self, code: str) -> bool:
+        """Whether a sign-in code is valid and unused."""
+        return code in self._codes
+
     def sign_in(self, code: str) -> tuple[str, timedelta] | None:
         """The secret of a new key for a browser, and how long it is valid; None for a code that is used or wrong."""
         with self._changing:

@@ -308,6 +308,8 @@ class BacktestState(Model):
     matched: Number = Field(description="How many matched.")
     documents: list[DocumentState] = Field(description="The newest 100 of these.")
     per_day: list[DayState] = Field(description="The same by days.")
+    cut_short: str | None = Field(default=None, description="The setting whose limit ended the backtest early, if any.")
+    undecided: Number = Field(default=0, description="Documents on which the draft could not be evaluated, if any.")
 
 
 class KeyFields(Model):

@@ -42,13 +42,15 @@ def router(service: Service) -> APIRouter:
             "error": said.error,
         }  # fmt: skip
 
-    @routes.post("/backtest", response_model=BacktestState, responses=documented())
+    @routes.post(
+        "/backtest", response_model=BacktestState, response_model_exclude_defaults=True, responses=documented()
+    )
     def backtest(test: Test) -> Any:
         """Which of the newest stored documents a draft would have matched. Nothing changes."""
         draft = test.draft.subscription("draft")
-        found = service.backtest(draft, documents=test.documents, area=_text(test.area))
+        found = service.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
-        return {"tried": found.tried, "matched": found.matched, "documents": found.documents, "per_day": days}
+        return {**{name: getattr(found, name) for name in BacktestState.model_fields}, "per_day": days}
 
     return routes
 

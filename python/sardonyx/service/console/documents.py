@@ -14,6 +14,7 @@ from fastapi.responses import RedirectResponse, Response, StreamingResponse
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
+from sardonyx.service.api.models import Number
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
@@ -95,7 +96,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     @routes.get("/live/events")
     async def events(
-        after: int, stream: str = "", matched: bool = False, last_event_id: Annotated[int | None, Header()] = None
+        request: Request,
+        after: Number,
+        stream: str = "",
+        matched: bool = False,
+        last_event_id: Annotated[Number | None, Header()] = None,
     ) -> Response:
         def since(last: int) -> list[StoredDocument]:
             if matched and (newest := service.documents(limit=1)):
@@ -106,7 +111,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         async def new() -> AsyncIterator[str]:
             # A browser whose line was interrupted says what it has.
             last, quiet = after if last_event_id is None else last_event_id, 0
-            while not service.log.is_closed:
+            while not service.log.is_closed and request.state.is_authorized():
                 found = await asyncio.to_thread(since, last)
                 if len(found) == _SHOWN:
                     yield "data: <li class='soft'>More came than can be shown; here are the newest.</li>\n\n"

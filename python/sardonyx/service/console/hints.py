@@ -18,13 +18,15 @@ def why_none(service: Service, draft: Subscription, area: str | None, backtest: 
 
     None if nothing seems wrong, or no document is stored.
     """
-    if not backtest.tried or draft.language == "xscl":
+    if backtest.tried == backtest.undecided or draft.language == "xscl":
         return None
-    elsewhere = None if area is None else backtesting.misplaced(service, draft, area, service.profile)
+    elsewhere = (
+        None if area is None else backtesting.misplaced(service, service.settings.limits, draft, area, service.profile)
+    )
     if elsewhere is not None or backtest.matched:
         return elsewhere
     if draft.language == "xpath" and not draft.ignore_namespaces:
-        others = service.backtest(replace(draft, ignore_namespaces=True)).matched
+        others = service.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
         if others:
             return f"{counted(others, 'document')} would match if namespaces did not count. Is a prefix missing?"
     return "Is the spelling right? Names and values must be exactly as in the documents."

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 from collections.abc import Callable, Coroutine, Iterable
 from datetime import UTC, datetime
 from functools import cache
@@ -22,7 +23,9 @@ from starlette.types import Scope
 from sardonyx import __version__
 from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
+from sardonyx.service.problems import problem_of
 from sardonyx.service.service import Service
+from sardonyx.store.failures import VALUE_ERRORS
 from sardonyx.store.queries import MANY
 from sardonyx.store.records import StoredDocument
 
@@ -129,11 +132,12 @@ class Pages:
             undefined=StrictUndefined,
         )
         self._templates.filters.update(ago=ago, counted=counted, found=found, size=size)
+        root = service.settings.root_path
         self._templates.globals.update(
-            place=place,
+            place=lambda *parts, **query: root + place(*parts, **query),
             version=__version__,
             title_of=self.titles.of,
-            static=lambda name: f"/static/{name}?{_mark_of(name)}",
+            static=lambda name: f"{root}/static/{name}?{_mark_of(name)}",
         )
 
     def part(self, template: str, **values: Any) -> str:
@@ -142,7 +146,9 @@ class Pages:
 
     def __call__(self, request: Request, template: str, *, status: int = 200, **values: Any) -> HTMLResponse:
         """A whole page."""
-        text = self.part(template, here=request.url.path, subscription_count=len(self._service.broker), **values)
+        text = self.part(
+            template, here=request.scope["path"].split("/")[1], subscription_count=len(self._service.broker), **values
+        )
         return HTMLResponse(text, status, HEADERS)
 
     def load_titles(self, documents: Iterable[StoredDocument]) -> None:
@@ -179,7 +185,7 @@ def static_files() -> APIRouter:
     @routes.get("/static/{name}")
     def static(name: str) -> Response:
         path = _STATIC / name
-        if path.parent != _STATIC or path.suffix not in _TYPES or not path.is_file():
+        if path.parent != _STATIC or path.suffix not in _TYPES or not os.path.isfile(path):
             raise HTTPException(404, f"there is no file {name!r}")
         cached = {"Cache-Control": "public, max-age=31536000, immutable"}
         return Response(path.read_bytes(), media_type=_TYPES[path.suffix], headers={**HEADERS, **cached})
@@ -210,6 +216,9 @@ def route_class(pages: Pages) -> type[APIRoute]:
                     return pages(request, "problem.html", status=422, reason=reason)
                 except SardonyxError as error:
                     return pages(request, "problem.html", status=422, reason=str(error))
+                except VALUE_ERRORS as error:
+                    problem = problem_of(error)
+                    return pages(request, "problem.html", status=problem.status_code, reason=problem.detail)
 
             return answer
 

@@ -14,6 +14,7 @@ from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
+from sardonyx.store import history
 
 __all__ = ["router"]
 
@@ -46,12 +47,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         known = service.subscription(subscription_id)
         if known is None:
             raise HTTPException(404, f"there is no subscription {subscription_id!r}")
-        told = service.notifications(subscription_id=subscription_id, newest=True, limit=20)
-        documents = {each.document: service.document(each.document) for each in told if each.document is not None}
-        pages.load_titles(document for document in documents.values() if document is not None)
+        told = history.newest_notifications(service.store, subscription_id, 20)
+        documents = {each.number: each for each in service.documents(numbers=[each.document for each in told])}
+        pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
         is_join = known.subscription.language == "xscl"
-        backtest = None if is_join else service.backtest(known.subscription, area=known.area)
+        backtest = None if is_join else service.backtest(known.subscription, area=known.area, payloads=False)
         return pages(
             request,
             "subscription.html",
@@ -67,6 +68,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
     @routes.post("/feed-address/{subscription_id:text}")
     def feed_address(request: Request, subscription_id: str) -> Response:
         """The address of the subscription's own feed, with a key that can only read."""
+        if service.subscription(subscription_id) is None:
+            raise HTTPException(404, f"there is no subscription {subscription_id!r}")
         key = service.keys.make(f"feed of {subscription_id}", ["read"], subscription_id=subscription_id)
         asked = urlencode({"subscription_id": subscription_id, "key": key})
         return one(request, subscription_id, f"{request.base_url}v1/feed.atom?{asked}")

@@ -39,7 +39,7 @@ from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
 from sardonyx.store import Delivery
 from sardonyx.store.endpoints import endpoint_names
-from sardonyx.store.records import Backtest, StoredSubscription
+from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 
 __all__ = ["router"]
 
@@ -165,7 +165,7 @@ class Trial:
 
     def likely_stream(self, document: str) -> str:
         """The stream of a stored document, or the first one, where nothing was chosen."""
-        stored = self._service.document(int(document)) if document.isdecimal() else None
+        stored = self._stored(document)
         return next(iter(self._service.settings.streams), "") if stored is None else stored.stream or ""
 
     def saved(self, subscription_id: str, fields: Fields) -> Fields:
@@ -236,6 +236,9 @@ class Trial:
         former = known.subscription
         return replace(draft, ignore_namespaces=former.ignore_namespaces, notify_empty=former.notify_empty)
 
+    def _stored(self, number: str) -> StoredDocument | None:
+        return self._service.document(int(number)) if number.isdecimal() and len(number) < 19 else None
+
     def _changed(self, fields: Fields) -> StoredSubscription | None:
         return self._service.subscription(fields.changes) if fields.changes else None
 
@@ -245,13 +248,12 @@ class Trial:
         if profile is not None and fields.document.startswith(_SAMPLE):
             name = fields.document.removeprefix(_SAMPLE)
             return as_text(profile.sample(name)) if name in profile.samples() else ""
-        stored = self._service.document(int(fields.document)) if fields.document.isdecimal() else None
+        stored = self._stored(fields.document)
         return "" if stored is None else as_text(stored.payload or b"")
 
     def _stream_of_document(self, fields: Fields) -> str | None:
         """The stream of the chosen document; one that is in no stream yet is tried as if it came in the chosen one."""
-        is_stored = not fields.pasted.strip() and fields.document.isdecimal()
-        stored = self._service.document(int(fields.document)) if is_stored else None
+        stored = None if fields.pasted.strip() else self._stored(fields.document)
         return fields.stream or None if stored is None else stored.stream
 
     def _answer(self, fields: Fields, profile: Profile | None) -> Answer:
@@ -261,7 +263,7 @@ class Trial:
             draft = self._draft(fields)
             area = as_geojson(fields.area) if fields.area.strip() else None
             if draft.query:
-                answer.backtest = self._service.backtest(draft, area=area)
+                answer.backtest = self._service.backtest(draft, area=area, payloads=False)
                 answer.hint = why_none(self._service, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error

@@ -40,12 +40,14 @@ class Server(uvicorn.Server):
 
     def __init__(self, service: Service, on_start: Callable[[str], None]) -> None:
         """`on_start` gets the address."""
+        proxies = service.settings.trusted_proxies
         super().__init__(
             uvicorn.Config(
                 create_app(service),
                 log_level="warning",
                 access_log=False,
                 server_header=False,
+                forwarded_allow_ips=None if proxies is None else [str(network) for network in proxies],
                 timeout_graceful_shutdown=_GRACE_SECONDS,
                 timeout_keep_alive=_KEEP_SECONDS,
             )
@@ -124,7 +126,7 @@ def run(settings: ServiceSettings, on_start: Callable[[str, str], None]) -> None
             # What is there now stays; looking through it again would make requests wait.
             gc.collect()
             gc.freeze()
-            on_start(address, f"{address}/sign-in?code={service.keys.sign_in_code()}")
+            on_start(address, f"{settings.public_url or address}/sign-in?code={service.keys.sign_in_code()}")
 
         sys.setswitchinterval(_SWITCH_SECONDS)
         Server(service, started).run([listening])

@@ -1,0 +1,149 @@
+"""Receiving request bodies within limits of size, time and memory, and decoding their `Content-Encoding`."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+import zlib
+from typing import NamedTuple
+
+from starlette.types import Message, Receive
+
+from sardonyx.inputs.charsets import codec_of
+from sardonyx.service.problems import Problem
+
+__all__ = ["Body", "BodyLimit", "MemoryBudget", "Reservation"]
+
+_SILENT_SECONDS = 20.0
+_WHOLE_SECONDS = 600.0
+_CHUNK_BYTES = 256 * 1024
+_NO_CODING = ("", "identity", "none", "binary", "7bit", "8bit", "chunked")
+
+
+class BodyLimit(NamedTuple):
+    """The largest body of a kind of request, the setting behind it, and the memory to reserve per byte."""
+
+    size: int
+    setting: str
+    weight: int
+
+    def check(self, size: int) -> None:
+        """Raise `Problem` (413) for a larger size."""
+        if size > self.size:
+            detail = f"the request has more than {self.size:,} bytes; send less, or raise {self.setting}"
+            raise Problem(413, "too_large", detail, {"Connection": "close"})
+
+
+class MemoryBudget:
+    """The bytes that all requests in progress may hold together."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.used = 0
+        self.lock = threading.Lock()
+
+
+class Reservation:
+    """One request's share of a `MemoryBudget`. Thread-safe."""
+
+    def __init__(self, budget: MemoryBudget) -> None:
+        self._budget = budget
+        self._size = 0
+        self._is_released = False
+
+    def add(self, size: int) -> None:
+        """Reserve more bytes. Raises `Problem` (429) if other requests leave no room."""
+        budget = self._budget
+        with budget.lock:
+            # A request may exceed the budget if it is nearly alone: a retry could never succeed.
+            is_crowded = budget.used - self._size > budget.limit // 16
+            if self._is_released or (size and is_crowded and budget.used + size > budget.limit):
+                detail = f"requests in progress fill limits.buffered_bytes ({budget.limit:,}); retry"
+                raise Problem(429, "busy", detail, {"Retry-After": "1", "Connection": "close"})
+            self._size += size
+            budget.used += size
+
+    def release(self) -> None:
+        """Return everything to the budget. Call it once."""
+        with self._budget.lock:
+            self._budget.used -= self._size
+            self._is_released = True
+
+
+class Body:
+    """A request body as it arrives. The limit applies both before and after decoding."""
+
+    def __init__(self, receive: Receive, content_encoding: str, limit: BodyLimit, memory: Reservation) -> None:
+        """Raises `Problem` (415) for an unsupported encoding."""
+        self._receive = receive
+        self._limit = limit
+        self._memory = memory
+        self._received = self._decoded = 0
+        self._is_received = self._is_complete = False
+        self._deadline = asyncio.get_running_loop().time() + _WHOLE_SECONDS
+        self._inflater = _Inflater() if content_encoding and _is_compressed(content_encoding) else None
+
+    async def receive(self) -> Message:
+        """The next decoded chunk. Raises `Problem` if the body is too large, too slow or corrupt."""
+        if self._is_complete:
+            return await self._receive()
+        inflater, chunk = self._inflater, b""
+        if inflater is not None and inflater.has_more:
+            await asyncio.sleep(0)  # other requests run between chunks
+        else:
+            message = await self._next_message()
+            if message["type"] != "http.request":
+                return message
+            chunk = message.get("body", b"")
+            self._received += len(chunk)
+            self._is_received = not message.get("more_body", False)
+        if inflater is not None:
+            chunk = inflater.read(chunk, is_last=self._is_received)
+        self._decoded += len(chunk)
+        self._limit.check(max(self._received, self._decoded))
+        self._memory.add(len(chunk) * self._limit.weight)
+        self._is_complete = self._is_received and not (inflater is not None and inflater.has_more)
+        return {"type": "http.request", "body": chunk, "more_body": not self._is_complete}
+
+    async def _next_message(self) -> Message:
+        try:
+            async with asyncio.timeout_at(min(self._deadline, asyncio.get_running_loop().time() + _SILENT_SECONDS)):
+                return await self._receive()
+        except TimeoutError:
+            raise Problem(408, "too_slow", "the rest of the request did not come", {"Connection": "close"}) from None
+
+
+def _is_compressed(content_encoding: str) -> bool:
+    labels = (label.strip() for label in content_encoding.lower().split(","))
+    # Some clients put a charset or a transfer encoding in this header.
+    codings = [label for label in labels if label not in _NO_CODING and codec_of(label) is None]
+    if codings not in ([], ["gzip"], ["x-gzip"], ["deflate"]):
+        detail = f"the Content-Encoding is {content_encoding!r}; use gzip, deflate or none"
+        raise Problem(415, "unknown_encoding", detail, {"Accept-Encoding": "gzip, deflate"})
+    return bool(codings)
+
+
+class _Inflater:
+    """Decodes gzip or zlib data in bounded chunks. While `has_more`, call `read` without new data."""
+
+    def __init__(self) -> None:
+        self._stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
+        self._pending = self._first_byte = b""
+        self.has_more = False
+
+    def read(self, data: bytes, *, is_last: bool) -> bytes:
+        self._first_byte = self._first_byte or data[:1]
+        if self._first_byte in (b"", b"<", b"{"):
+            return data  # a gateway has decoded it, and left the header
+        data = self._pending + data
+        if self._stream.eof and data:  # the next gzip member
+            self._stream = zlib.decompressobj(zlib.MAX_WBITS | 32)
+        try:
+            chunk = self._stream.decompress(data, _CHUNK_BYTES)
+        except zlib.error as error:
+            raise Problem(400, "invalid_encoding", f"the body does not fit its Content-Encoding: {error}") from None
+        self._pending = self._stream.unused_data if self._stream.eof else self._stream.unconsumed_tail
+        self.has_more = bool(self._pending) or len(chunk) == _CHUNK_BYTES
+        if is_last and not self.has_more and not self._stream.eof:
+            raise Problem(400, "invalid_encoding", "the compressed body is truncated")
+        return chunk

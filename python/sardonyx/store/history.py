@@ -1,0 +1,45 @@
+"""Reads recent documents and notifications in bounded memory, however large their payloads and results are."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+
+from sardonyx.store import Store, tables
+
+_PAGE_ROWS = 50
+_INLINE_BYTES = 64 * 1024
+_document, _notification = tables.document.c, tables.notification.c
+
+
+def newest_documents(store: Store, stream: str | None) -> Iterator[Any]:
+    """Rows of `number`, `stream`, `received_at`, `size` and `payload`, newest first. A large payload is None."""
+    size = sa.func.length(_document.payload)
+    payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
+    query = sa.select(_document.number, _document.stream, _document.received_at, size.label("size"), payload)
+    if stream is not None:
+        query = query.where(_document.stream == stream)
+    page = query = query.order_by(_document.number.desc()).limit(_PAGE_ROWS)
+    while True:
+        with store.reading() as connection:
+            rows = connection.execute(page).all()
+        yield from rows
+        if len(rows) < _PAGE_ROWS:
+            return
+        page = query.where(_document.number < rows[-1].number)
+
+
+def payload_of(store: Store, number: int) -> bytes | None:
+    """The payload of a document; None if it has been deleted."""
+    with store.reading() as connection:
+        return connection.scalar(sa.select(_document.payload).where(_document.number == number))
+
+
+def newest_notifications(store: Store, subscription_id: str, limit: int) -> Sequence[Any]:
+    """Rows of `document`, `document_id` and `notified_at` for one subscription, newest first."""
+    query = sa.select(_notification.document, _notification.document_id, _notification.notified_at)
+    query = query.where(_notification.subscription_id == subscription_id).order_by(_notification.number.desc())
+    with store.reading() as connection:
+        return connection.execute(query.limit(limit)).all()

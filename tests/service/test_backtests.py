@@ -1,0 +1,61 @@
+"""Backtests are bounded, and say when a bound ended them."""
+
+from __future__ import annotations
+
+import tracemalloc
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from fastapi.testclient import TestClient
+
+from sardonyx import Subscription
+from sardonyx.service import Service
+from sardonyx.store import history
+from tests.service.conftest import client_of, make
+
+
+def fill(client: TestClient, count: int, content: str) -> None:
+    for number in range(count):
+        assert client.put(f"/v1/streams/s/documents/{number}", content=f"<a>{content}</a>").status_code == 200
+
+
+@pytest.mark.parametrize(("limit", "value", "tried"), [("backtest_bytes", 250, 2), ("backtest_seconds", 1e-9, 1)])
+def test_a_trial_that_is_cut_short_says_so(tmp_path: Path, limit: str, value: float, tried: int) -> None:
+    with client_of(make(tmp_path, limits={limit: value})) as client:
+        fill(client, 3, 100 * "x")
+        found = client.post("/v1/backtest", json={"draft": {"query": "/a"}}).json()
+        assert (found["tried"], found["matched"], found["cut_short"]) == (tried, tried, f"limits.{limit}")
+        registered = client.put("/v1/subscriptions/b", json={"query": "/b"})
+        for response in (registered, client.get("/subscriptions/b"), client.get("/try?query=/b")):
+            assert f"cut short by limits.{limit}" in response.text
+
+
+def test_a_complete_trial_has_no_caveats(client: TestClient, service: Service) -> None:
+    fill(client, 60, "x")
+    found = client.post("/v1/backtest", json={"draft": {"query": "/a"}}).json()
+    assert found.keys() == {"tried", "matched", "documents", "per_day"}
+    assert found["documents"] == client.get("/v1/documents?limit=100").json()
+    assert service.backtest(Subscription("draft", "/a")).documents[0].payload == b"<a>x</a>"
+
+
+def test_a_costly_query_is_undecided(tmp_path: Path) -> None:
+    with client_of(make(tmp_path, broker={"limits": {"cost_limit": 1000}})) as client:
+        fill(client, 2, 300 * "<b/>")
+        registered = client.put("/v1/subscriptions/q", json={"query": "//b[count(preceding::b[following::c]) = 7]"})
+        assert "could not be evaluated on 2 of them" in registered.json()["warnings"][-1]
+
+
+def test_large_documents_are_read_one_at_a_time(client: TestClient) -> None:
+    client.put("/v1/subscriptions/early", json={"query": "/a"})
+    client.get("/subscriptions/early")
+    fill(client, 12, 2**20 * "x")
+    with mock.patch.object(history, "payload_of", wraps=history.payload_of) as reads:
+        assert client.put("/v1/subscriptions/late", json={"query": "/a"}).json()["warnings"] == []
+    assert reads.call_count == 1
+    tracemalloc.start()
+    try:
+        assert "12 of the last 12" in client.get("/subscriptions/early").text
+        assert tracemalloc.get_traced_memory()[1] < 6 * 2**20
+    finally:
+        tracemalloc.stop()
