@@ -18,7 +18,8 @@ import yaml
 from pydantic import BeforeValidator, Field
 
 from sardonyx.broker import Broker
-from sardonyx.errors import LimitError, SettingsError
+from sardonyx.errors import DocumentError, LimitError, SettingsError
+from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.model import MatchedNode, in_utc
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
@@ -152,6 +153,7 @@ class Profile(Settings, frozen=True):
     )
     document: Places = Field(description="Where documents say what.")
     feed: Feed | None = Field(None, description="How feeds of this format fall into documents.")
+    envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
     examples: tuple[Example, ...] = Field((), description="Queries to start from.")
     folder: str = Field(description="Where it was read from.")
 
@@ -221,6 +223,30 @@ class Profile(Settings, frozen=True):
             is_cancellation=bool(texts("cancellation")),
             status=next(iter(texts("status")), None),
         )
+
+    def unwrap(self, payload: bytes | str, limits: Limits | None = None) -> list[bytes]:
+        """The contents of an envelope, in UTF-8; none unless the payload is one, with a document of this format in it.
+
+        Raises `DocumentError` for an envelope that cannot be read. Thread-safe.
+        """
+        contents = unwrap(payload, self.envelopes, limits)
+        return contents if any(self.mismatch(each) is None for each in contents) else []
+
+    def mismatch(self, payload: bytes | str) -> str | None:
+        """A warning for a document of another format; None for all others, malformed ones included. Thread-safe."""
+        try:
+            if self.facts(payload).is_recognised:
+                return None
+        except DocumentError:
+            return None
+        root = root_name(payload) or "?"
+        is_envelope = any(each.root == root for each in self.envelopes)
+        advice = (
+            "this envelope holds no document of that format, or was not unwrapped"
+            if is_envelope
+            else "check its format and namespace"
+        )
+        return f"the profile {self.name} does not recognise <{root[:100]}>, so queries may miss it: {advice}"
 
     def areas(self, payload: bytes | str) -> list[tuple[tuple[str, ...], tuple[int, int] | None]]:
         """The texts in which a document says its areas, for each of its parts, and where the part starts and ends.

@@ -15,11 +15,14 @@ from dataclasses import dataclass
 from functools import partial
 
 from sardonyx.model import Document
+from sardonyx.service.formats.batch import Batch
+from sardonyx.service.formats.recipients import Recipients
+from sardonyx.service.formats.references import References
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
-from sardonyx.store.documents import runs
 from sardonyx.store.failures import is_disconnect
 from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import match
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
@@ -128,22 +131,23 @@ class Publisher:
 
     def _write(self, group: Sequence[_Request]) -> list[Published]:
         started = time.perf_counter()
-        documents = [document for request in group for document in request.documents]
+        population = self._population
+        batch = Batch([document for request in group for document in request.documents], population.profile)
         also = {name: names for request in group for name, names in request.also.items()}
 
         def select(document: Document, matched: Sequence[str]) -> Sequence[str]:
-            ids = self._population.select(document, matched)
+            ids = recipients.select(document, matched)
             extra = [name for name in also.get(document.document_id, ()) if name not in ids]
             return [*ids, *extra] if extra else ids
 
         index = self._population.index
         policy = PublishPolicy(quarantines=True, answers_duplicates=True, select=select)
-        published: list[Published] = []
         self._joins.repair()
         try:
             with transaction(self._store, policy, index.version, index.broker.generation) as publishing:
-                for run in runs(documents):
-                    published += publishing.publish(run, partial(match, index.broker))
+                references = References(population.streams, Lookup(publishing))
+                recipients = Recipients(references, population.areas, population.find)
+                published = batch.publish(publishing, partial(match, index.broker))
         except BaseException:
             # Joins have met documents that are not there.
             self._joins.restore()

@@ -10,6 +10,7 @@ import shutil
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import cache
 from typing import Any
 from xml.sax.saxutils import escape, quoteattr
 
@@ -33,6 +34,9 @@ from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
+from sardonyx.service.formats.intake import Intake
+from sardonyx.service.formats.recipients import Recipients
+from sardonyx.service.formats.references import References
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
 from sardonyx.service.settings import ServiceSettings
@@ -42,6 +46,7 @@ from sardonyx.store import match_waiting, notifications, retention, search
 from sardonyx.store.claim import Claim
 from sardonyx.store.counting import NOTICES, count_matches, mark_reported, silent
 from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.lookup import Lookup
 from sardonyx.store.opening import open_store
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
@@ -83,6 +88,8 @@ class Service(Queries):
         super().__init__(open_store(url, schema, is_in_data_folder=self.settings.store is None), self.settings.broker)
         search.prepare(self.store)
         self.population = LiveSubscriptions(self.store, self.settings)
+        self.intake = Intake(self, self.population, self.settings)
+        self.references = References(self.population.streams, Lookup(self.store))
         self.keys = Keys(self.store, self.settings, self.clock)
         self.metrics = Metrics(self, self.settings.streams, lambda: self.broker)
         self.metrics.gauge("sardonyx_event_streams", "Event streams that are open.", lambda: self.open_streams)
@@ -170,6 +177,7 @@ class Service(Queries):
             await asyncio.to_thread(self._check_room)
         published = await self._publisher.publish(self._dated(documents) if self.joins.is_used else documents)
         self.metrics.published(published)
+        self.intake.count(published)
         return published
 
     def _dated(self, documents: Sequence[Document]) -> list[Document]:
@@ -188,7 +196,7 @@ class Service(Queries):
         name, stream, payload = known
         # A name that the store cannot hold is not kept.
         name = name or hashlib.blake2b(payload, digest_size=16).hexdigest()
-        published = await self.publish(Document(name, payload, stream))
+        published = await self.publish(await asyncio.to_thread(self.intake.again, Document(name, payload, stream)))
         if published.refused is None:
             await asyncio.to_thread(retention.delete_dead_letter, self.store, dead_letter)
         return published
@@ -233,6 +241,8 @@ class Service(Queries):
             *lag,
             *backtesting.warnings(self, self.settings.limits, subscription, area, self.profile),
         )
+        if delay is not None or subscription.language == "xscl":
+            warnings += tuple(self.intake.deferred_warnings(subscription))
         return Registered(subscription.subscription_id, report.generation, known is None, warnings)
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -338,7 +348,14 @@ class Service(Queries):
 
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
-        await asyncio.to_thread(match_waiting, self.store, self.population.select, self.settings.broker)
+
+        @cache
+        def find(name: str) -> Subscription | None:
+            known = None if name in self.broker else self.subscription(name)
+            return None if known is None else known.subscription
+
+        recipients = Recipients(self.references, self.population.areas, find)
+        await asyncio.to_thread(match_waiting, self.store, recipients.select, self.settings.broker)
         self.log.look()
 
     async def watch(self, *, learnt: bool = False) -> None:

@@ -60,6 +60,14 @@ class StreamSettings(Settings, frozen=True):
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     sources: tuple[SourceSettings, ...] = Field(default=(), description="Where documents come from, besides the API.")
     keep_days: float | None = Field(default=30, gt=0, description="Days that documents are kept. `null`: for ever.")
+    unwrap: bool = Field(default=True, description="Whether documents are taken out of the profile's envelopes.")
+    follow_references: bool = Field(
+        default=True, description="Whether updates and cancellations reach the recipients of their alert."
+    )
+    geocodes: Path | None = Field(default=None, description="A GeoJSON file with the areas that geocodes stand for.")
+    geocode_properties: Mapping[str, str] = Field(
+        default_factory=dict, description="For a code system, the property that holds its codes, if the names differ."
+    )
 
 
 class RequestLimits(Settings, frozen=True):
@@ -88,6 +96,9 @@ def _public_url(value: str) -> str:
         if re.fullmatch(r"https?://[^/@]+(/[\w.~%@+-]+)*", url):
             return url
     raise PydanticCustomError("url", "It must be like https://example.org/alerts, without user, query or fragment")
+
+
+_DEFAULT_STREAM = StreamSettings()
 
 
 class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_by_name=True):
@@ -154,7 +165,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
 
     def stream(self, name: str | None) -> StreamSettings:
         """The settings of a stream; the default ones for a stream that has none."""
-        return self.streams.get(name or "", StreamSettings())
+        return self.streams.get(name or "", _DEFAULT_STREAM)
 
     @classmethod
     def read(cls, path: str | os.PathLike[str] | None = None, **given: Any) -> Self:

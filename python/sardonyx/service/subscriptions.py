@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
-from sardonyx.model import Document, Subscription
+from sardonyx.model import Subscription
 from sardonyx.profiles import Profile
-from sardonyx.service.areas.selection import Areas, select
+from sardonyx.service.areas.selection import Areas
+from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.database import installation_lags
@@ -41,6 +42,7 @@ class LiveSubscriptions:
             if stream.profile is not None:
                 # A wrong name is told at the start.
                 self._profile(stream.profile)
+        self.streams = Streams.load(settings, self.profile)
 
     @property
     def broker(self) -> Broker:
@@ -59,13 +61,7 @@ class LiveSubscriptions:
             return subscription
         return replace(subscription, namespaces=profile.namespaces)
 
-    def select(self, document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
-        """Those of the subscriptions that match a document that want to know: it may be about another area."""
-        if not self.areas.shapes:
-            return subscription_ids
-        return select(document, self.profile(document.stream), subscription_ids, self.areas, self._find)
-
-    def _find(self, subscription_id: str) -> Subscription | None:
+    def find(self, subscription_id: str) -> Subscription | None:
         """A subscription; None for one with a delay, which is not in memory."""
         with suppress(UnknownSubscriptionError):
             return self.broker[subscription_id]

@@ -46,6 +46,8 @@ class Published:
     """Why it was refused; then nothing was stored but the dead letter."""
     dead_letter: int | None = None
     """The number of that dead letter."""
+    warning: str | None = None
+    """Set if its stream's profile does not recognise it. It is stored and matched all the same."""
 
 
 @dataclass(frozen=True, slots=True)

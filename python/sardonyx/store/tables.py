@@ -30,6 +30,7 @@ __all__ = [
     "attempt",
     "dead_letter",
     "document",
+    "document_alias",
     "endpoint",
     "former_subscription",
     "metadata",
@@ -169,6 +170,15 @@ document = Table(
     sqlite_autoincrement=True,
 )
 """The documents, their bytes as received. A document of no stream has the empty one."""
+
+document_alias = Table(
+    "sardonyx_document_alias",
+    metadata,
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
+    Column("alias", Text, nullable=False),
+    Index(None, "alias", "document"),
+)
+"""A hash of the sender and id that an alert states, if it is stored under another id; references find it by this."""
 
 notification = Table(
     "notification",

@@ -19,6 +19,12 @@ document:
   time: //camt:GrpHdr/camt:CreDtTm
   title: [//camt:Acct/camt:Ownr/camt:Nm, //camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
 
+# A message with an element around header and document stays whole: the paths above look inside it.
+envelopes:
+  - root: AppHdr
+    is_header: true
+    documents: /*[local-name() != 'AppHdr']
+
 examples:
   - title: Money received, 1,000 or more
     query: //camt:Ntry[camt:CdtDbtInd = 'CRDT' and camt:Amt >= 1000]

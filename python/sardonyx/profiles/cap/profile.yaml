@@ -23,6 +23,19 @@ document:
   cancellation: /cap:alert/cap:msgType[normalize-space() = 'Cancel']
   status: /cap:alert/cap:status
 
+# Content other than alerts becomes a document too, so that it is reported rather than lost.
+envelopes:
+  - root: EDXLDistribution
+    namespace: urn:oasis:names:tc:emergency:EDXL:DE:*
+    documents: //env:embeddedXMLContent/* | //env:EmbeddedXMLContent/* | //env:nonXMLContent | //env:OtherContent
+  - root: feed
+    namespace: http://www.w3.org/2005/Atom
+    documents: >-
+      /*/env:entry/env:content//*[local-name() = 'alert'] | /*/env:entry[not(env:content//*[local-name() = 'alert'])]
+  - root: entry
+    namespace: http://www.w3.org/2005/Atom
+    documents: /*/env:content//*[local-name() = 'alert']
+
 examples:
   - title: Severe and extreme alerts
     query: //cap:info[cap:severity = 'Severe' or cap:severity = 'Extreme']

@@ -38,6 +38,11 @@ document:
     - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
     - /rsm:*/rsm:ExchangedDocument/ram:ID
 
+envelopes:
+  - root: StandardBusinessDocument
+    namespace: http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader
+    documents: /env:*/*[not(self::env:StandardBusinessDocumentHeader)]
+
 examples:
   - title: More than 10,000 to pay
     query: //cac:LegalMonetaryTotal[cbc:PayableAmount > 10000]

@@ -28,6 +28,12 @@ class Metrics:
         self._documents = Counter(
             "sardonyx_documents", "Documents by what became of them.", ["stream", "outcome"], registry=self.registry
         )
+        self._unrecognised = Counter(
+            "sardonyx_documents_unrecognised",
+            "Accepted documents that their stream's profile does not recognise.",
+            ["stream"],
+            registry=self.registry,
+        )
         self._notifications = Counter("sardonyx_notifications", "Notifications made.", registry=self.registry)
         self._attempts = Counter(
             "sardonyx_delivery_attempts", "Requests to endpoints.", ["outcome"], registry=self.registry
@@ -52,6 +58,7 @@ class Metrics:
             self._documents.labels(stream, outcome).inc()
             if outcome == "accepted":
                 self._notifications.inc(len(each.subscriptions))
+                self._unrecognised.labels(stream).inc(each.warning is not None)
 
     def answered(self, answer: Answer) -> None:
         """Count a request to an endpoint."""

@@ -3,41 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import Iterator, Sequence
-from itertools import repeat
+from dataclasses import replace
 
 from sardonyx.model import Document
 from sardonyx.profiles import Facts
+from sardonyx.service.formats.identity import Incoming, causal_order, disambiguate, fingerprint
 from sardonyx.service.service import Service
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
+from sardonyx.store.lookup import Lookup
 
 __all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish"]
 
 _AT_A_TIME = 100
 
 
-def fingerprint(payload: bytes | str) -> str:
-    """A hash of a content.
-
-    >>> fingerprint("<a/>")
-    '4475262bfc728fa0'
-    """
-    return hashlib.blake2b(payload.encode() if isinstance(payload, str) else payload, digest_size=8).hexdigest()
-
-
 def document_of(payload: bytes | str, facts: Facts | None, name: str, stream: str) -> Document:
     """A document with the id and time that it says; without an id it is called `name`."""
     given = name if facts is None or facts.document_id is None else facts.document_id
-    if len(given.encode("utf-8", "replace")) > LONGEST_NAME - 20:
-        given = fingerprint(given)
-    return Document(given, payload, stream, None if facts is None else facts.timestamp)
+    return _shortened(Document(given, payload, stream, None if facts is None else facts.timestamp))
+
+
+def _shortened(document: Document) -> Document:
+    is_long = len(document.document_id.encode("utf-8", "replace")) > LONGEST_NAME - 20
+    return replace(document, document_id=fingerprint(document.document_id)) if is_long else document
 
 
 def documents_of(service: Service, stream: str, payload: bytes | str, name: str) -> list[Document]:
     """The documents that a payload holds for a stream; `name` is the fallback id. Raises `DocumentError`."""
-    profile = service.profile(stream)
-    return [document_of(payload, None if profile is None else profile.facts(payload), name, stream)]
+    return [_shortened(each) for each in service.intake.documents(stream, payload, name)]
 
 
 def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> list[Document]:
@@ -57,9 +51,10 @@ async def publish(
     others were stored when its source said something else: the same content before that is another document. Raises
     `OSError` if the disk is nearly full.
     """
-    for start in range(0, len(documents), _AT_A_TIME):
-        end = start + _AT_A_TIME
-        new = await asyncio.to_thread(_new, service, documents[start:end], since[start:end], has_final_ids)
+    ordered = [(documents[at], since[at] if since else 0) for at in causal_order(documents)]
+    for start in range(0, len(ordered), _AT_A_TIME):
+        some, numbers = zip(*ordered[start : start + _AT_A_TIME], strict=True)
+        new = await asyncio.to_thread(_new, service, some, numbers, has_final_ids)
         if new:
             await service.publish_many(new)
 
@@ -80,7 +75,10 @@ def _names(name: str, payload: bytes, before: int) -> Iterator[str]:
 
 def _new(service: Service, documents: Sequence[Document], since: Sequence[int], has_final_ids: bool) -> list[Document]:
     found: dict[str, Document] = {}
-    for document, before in zip(documents, since or repeat(0), strict=False):
+    documents = disambiguate(documents, service.profile, Lookup(service.store))
+    for document, number_before in zip(documents, since, strict=True):
+        # An envelope changes while most of its contents stay, and these are not news.
+        before = 0 if isinstance(document, Incoming) and document.was_wrapped else number_before
         payload = as_bytes(document.payload)
         name = document.document_id
         for candidate in _names(name, payload, before):
@@ -89,7 +87,7 @@ def _new(service: Service, documents: Sequence[Document], since: Sequence[int], 
             stored = None if number is None else service.document(number)
             known = same.payload if same is not None else stored.payload if stored is not None else None
             if known is None:
-                found[candidate] = Document(candidate, payload, document.stream, document.timestamp)
+                found[candidate] = replace(document, document_id=candidate, payload=payload)
                 break
             if has_final_ids or (known == payload and (number is None or number > before)):
                 break

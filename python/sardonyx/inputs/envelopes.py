@@ -1,0 +1,68 @@
+"""Taking documents out of transport envelopes. Profiles describe the envelopes of their format."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Sequence
+from fnmatch import fnmatchcase
+
+from pydantic import Field
+
+from sardonyx.inputs.splitting import split
+from sardonyx.model import Subscription
+from sardonyx.settings import Limits, Settings
+
+__all__ = ["Envelope", "root_name", "unwrap"]
+
+_PROLOG_BYTES = 16_384
+_MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
+
+
+class Envelope(Settings, frozen=True):
+    """An XML wrapper around one or more documents."""
+
+    root: str = Field(description="The local name of its first element.")
+    namespace: str = Field("", description="Its namespace, which may end in `*`. The prefix `env` stands for it.")
+    documents: str = Field(description="An XPath for the elements that become documents.")
+    is_header: bool = Field(False, description="Whether it precedes the documents instead of enclosing them.")
+
+    def is_read_by(self, subscription: Subscription) -> bool:
+        """Whether a query names this envelope's root or uses its namespace."""
+        if self.is_header:
+            return False  # with two roots, no query can be evaluated on it
+        query = subscription.query
+        if re.search(rf"(?<!<)[/:]{re.escape(self.root)}(?![\w.-])", query):
+            return True
+        used = re.findall(r"""[^\s"'{}]+""", query)
+        for prefix, uris in (subscription.namespaces or {}).items():
+            if not prefix or f"{prefix}:" in query:
+                used += [uris] if isinstance(uris, str) else uris
+        return any(uri and fnmatchcase(uri, self.namespace) for uri in used)
+
+
+def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits | None = None) -> list[bytes]:
+    """The documents in an envelope, in UTF-8; none for an empty envelope and for any other payload.
+
+    Raises `DocumentError` for an envelope that cannot be read. Other payloads are not parsed.
+
+    >>> parcel = Envelope(root="parcel", documents="/parcel/order")
+    >>> unwrap("<parcel><label/><order n='1'/></parcel>", [parcel]), unwrap("<order/>", [parcel])
+    ([b"<order n='1'/>"], [])
+    """
+    root = root_name(payload) if envelopes else None
+    for envelope in envelopes:
+        if envelope.root == root:
+            fragments = split(payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits)
+            if documents := [fragment.payload for fragment in fragments]:
+                return documents
+    return []
+
+
+def root_name(payload: bytes | str) -> str | None:
+    """The local name of the first element, found without parsing; None if there is none near the start."""
+    head = payload[:_PROLOG_BYTES]
+    if isinstance(head, bytes):
+        wide = {codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16", b"<\0": "utf-16le", b"\0<": "utf-16be"}
+        head = head.decode(wide.get(head[:2], "utf-8"), "replace")
+    return next((found[1].rpartition(":")[2] for found in _MARKUP.finditer(head) if found[1]), None)

@@ -1,0 +1,1 @@
+"""What a stream's profile adds to publishing: envelopes, ids, areas and references."""

@@ -1,0 +1,26 @@
+"""Additions for the service. None of them rewrites a table."""
+
+import sqlalchemy as sa
+from alembic import op
+
+revision = "0006"
+down_revision = "0005"
+
+NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
+
+
+def upgrade() -> None:
+    """Apply each addition."""
+    _add_document_aliases()
+
+
+def _add_document_aliases() -> None:
+    name = "sardonyx_document_alias"
+    op.create_table(
+        name,
+        sa.Column("document", NUMBER, nullable=False, autoincrement=False),
+        sa.Column("alias", sa.Text, nullable=False),
+        sa.PrimaryKeyConstraint("document", name=f"{name}_pkey"),
+        sa.ForeignKeyConstraint(["document"], ["document.number"], name=f"{name}_document_fkey", ondelete="CASCADE"),
+    )
+    op.create_index(f"{name}_alias_document", name, ["alias", "document"])
