@@ -53,7 +53,7 @@ def test_opening_moves_only_the_version(old: Database) -> None:
     with Store(old) as store, closing(Matcher(store)) as matcher:
         assert set(matcher.match_batch([Document("x", ORDER, "shop")]).ids()[0]) - {"hooked"} == set(MATCHES)
     assert snapshot(old, before) == before
-    assert sql(old, "SELECT * FROM sardonyx_version") == [("0005",)]
+    assert sql(old, "SELECT * FROM sardonyx_version") == [("0006",)]
     sql(old, *APPLICATION)
     with unchanged(old, may_add=False):
         Store(old).close()
