@@ -97,7 +97,7 @@ fn well_formed_documents_are_accepted() {
             Err(error) => wrong.push(format!("{} ({}): {error}", case.id, case.path.display())),
         }
     }
-    assert!(suite().is_none() || accepted >= 276, "only {accepted} accepted");
+    assert!(accepted >= 276, "only {accepted} accepted");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -114,10 +114,8 @@ fn documents_that_are_not_well_formed_are_refused() {
             Ok(_) => accepted.push(case.id.clone()),
         }
     }
-    if suite().is_some() {
-        assert!(refused >= 271, "only {refused} refused");
-        assert_eq!(accepted, FAULT_IS_OUTSIDE);
-    }
+    assert!(refused >= 271, "only {refused} refused");
+    assert_eq!(accepted, FAULT_IS_OUTSIDE);
 }
 
 /// The suite's outputs may begin with a DOCTYPE that lists notations (its second form); the rest is the first form.
@@ -143,6 +141,6 @@ fn canonical_forms_are_as_given() {
             wrong.push(format!("{}\n  found {}", case.id, String::from_utf8_lossy(&found)));
         }
     }
-    assert!(suite().is_none() || equal >= 146, "only {equal} equal");
+    assert!(equal >= 146, "only {equal} equal");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
