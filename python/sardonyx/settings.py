@@ -358,7 +358,8 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
     dtd: Dtd | None = _setting(
         None,
         "The DTD that most documents follow: a file, or text. It makes transformations and the matcher `xpush` faster, "
-        "and changes no answer: documents that do not follow it are matched all the same. A saved index keeps it.",
+        "and changes no answer: documents that do not follow it are matched all the same. A saved index keeps it. "
+        "Commands and folder sources also take the entities of files from it.",
     )
     xpush: XPushSettings = _part(XPushSettings, "Options of the matcher `xpush`: see `XPushSettings`.")
     joins: JoinSettings = _part(JoinSettings, "Lateness and memory of joins: see `JoinSettings`.")

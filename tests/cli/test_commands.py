@@ -9,9 +9,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from sardonyx import Broker
-from sardonyx.cli import codes, common, main
+from sardonyx.cli import codes, main
 from sardonyx.errors import IndexFormatError
-from sardonyx.model import DeadLetter
 from tests.cli.output import json_lines
 
 
@@ -93,13 +92,12 @@ class TestMatch:
     def test_unreadable_documents_are_dead_letters(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Permission bits do not bind every user who runs tests, so the refusal is made by hand."""
 
-        def refuse(name: str, stream: object, limits: object) -> Any:
+        def refuse(name: str, mode: str) -> Any:
             if name == "c.xml":
-                return DeadLetter("missing_payload", "Permission denied", document_id=name)
-            return real(name, stream, limits)  # type: ignore[arg-type]
+                raise PermissionError(13, "Permission denied", name)
+            return open(name, mode)
 
-        real = common.read_document
-        monkeypatch.setattr(common, "read_document", refuse)
+        monkeypatch.setattr("sardonyx.cli.documents.open", refuse, raising=False)
         result = sardonyx("match", "-s", "q.txt", "--json", "c.xml", "a.xml")
         assert [line.get("subscription_id") or line["error"]["kind"] for line in lines(result)] == [
             "missing_payload",
@@ -352,5 +350,5 @@ def test_interrupts_have_their_own_code(place: Path, monkeypatch: pytest.MonkeyP
     def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(common, "read_document", interrupt)
+    monkeypatch.setattr("sardonyx.cli.documents.read_file", interrupt)
     assert sardonyx("match", "-s", "q.txt", "a.xml").exit_code == codes.INTERRUPTED

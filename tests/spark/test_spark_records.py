@@ -11,9 +11,18 @@ import pytest
 
 pytest.importorskip("pyspark")
 from spark_support import drop
+from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, QUERY, SHIP
 
-from sardonyx import Limits
-from sardonyx.spark import dead_letter_rows, match_counts, matcher, record_rows
+from sardonyx import Broker, Limits
+from sardonyx.spark import (
+    PipelineSettings,
+    dead_letter_rows,
+    match_counts,
+    matcher,
+    read_results,
+    record_rows,
+    run_pipeline,
+)
 from sardonyx.spark.inputs.records import SplitTask
 
 RECORDS = b"""<?xml version="1.0"?>
@@ -73,6 +82,36 @@ def test_records_say_why_they_cannot_be_read(tmp_path):
     for odd in ("//[x", "file://[x/y", "x\x00y", str(tmp_path)):
         (rows,) = task([pa.record_batch({"path": [odd]})])
         assert rows.to_pylist()[0]["error"]["kind"] == "source"
+
+
+@pytest.mark.parametrize(
+    ("record", "is_stream", "is_remote"),
+    [("ship", False, False), ("ship", True, False), (None, False, False), (None, True, False), (None, False, True)],
+)
+def test_pipelines_unpack_with_the_ids_of_all_runners(spark, tmp_path, record, is_stream, is_remote):
+    for name, content in (DUMPS if record else FILES).items():
+        drop(tmp_path / "in", name, content)
+    broker = Broker()
+    broker.register("1", QUERY)
+    broker.save(tmp_path / "index")
+    source = {"path": str(tmp_path / "in"), "record": record}
+    if is_remote:
+        source = {"path": "viewfs://port/d/in", "options": {"fs.viewfs.mounttable.port.link./d": tmp_path.as_uri()}}
+    checkpoint, out = str(tmp_path / "checkpoint") if is_stream else None, str(tmp_path / "out")
+    given = {"source": source, "subscriptions": str(tmp_path / "index"), "sink": out, "checkpoint": checkpoint}
+    run_pipeline(PipelineSettings(**given, dtd=DTD), spark=spark)
+    rows = read_results(spark, out).collect()
+    assert sorted(row.document_id for row in rows if row.error is None) == (DUMP_IDS if record else FILE_IDS)
+    letters = {row.document_id: row.error.message for row in rows if row.error is not None}
+    assert letters == ({} if record else {"truncated.gz": "the gzip data is truncated"})
+
+
+def test_the_path_of_a_row_names_its_member(spark, tmp_path):
+    drop(tmp_path / "in", "two.zip", FILES["two.zip"])
+    rows = record_rows(files(spark, tmp_path / "in"), "ship")
+    assert rows.columns == ["path", "length", "record", "payload", "error"]
+    found = [(row.path.removeprefix(f"file:{tmp_path}/in/"), row.record, row.payload) for row in rows.collect()]
+    assert found == [("two.zip!/a.xml", 0, SHIP), ("two.zip!/in/b.xml", 0, SHIP)]
 
 
 def _children(pid: int) -> list[int]:

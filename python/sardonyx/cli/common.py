@@ -20,9 +20,9 @@ from rich.text import Text
 from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter
 from sardonyx.reports import RegisterReport
-from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system import folders
 
@@ -84,8 +84,8 @@ def subscription_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that say which subscriptions to use, and how to read and bound them."""
     dtd = click.option(
         "--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
-        help="The DTD that most documents follow. It makes transformations and the matcher xpush faster, and changes "
-        "no answer. A saved index keeps it.",
+        help="The DTD that most documents follow. Files get their entities from it. Its content models make "
+        "transformations and the matcher xpush faster; a saved index keeps these.",
     )  # fmt: skip
     return sources_option("a folder of these, or a saved index")(reading_options(dtd(command)))
 
@@ -190,26 +190,12 @@ def expand(names: Iterable[str]) -> list[str | DeadLetter]:
             if not inside.files and not inside.faults:
                 raise click.UsageError(f"no such document: {name}")
         found += inside.files
-        found += [_unreadable(fault.filename, fault) for fault in inside.faults]
+        found += [unreadable(fault.filename, fault) for fault in inside.faults]
     return found
 
 
-def read_document(name: str, stream: str | None, limits: Limits) -> Document | DeadLetter:
-    """One named document, or the dead letter that says why it could not be read.
-
-    At most one byte more than `document_bytes` is read: enough for the core to refuse it, whatever the file's size.
-    """
-    most = limits.document_bytes + 1
-    try:
-        if name == "-":
-            return Document(name, sys.stdin.buffer.read(most), stream)
-        with open(name, "rb") as file:
-            return Document(name, file.read(most), stream)
-    except OSError as error:
-        return _unreadable(name, error)
-
-
-def _unreadable(name: str, error: OSError) -> DeadLetter:
+def unreadable(name: str, error: OSError) -> DeadLetter:
+    """The dead letter of a file that cannot be opened."""
     return DeadLetter.of(MissingPayloadError(str(error), document_id=name))
 
 

@@ -9,15 +9,18 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
+from sardonyx.cli.documents import RECORD, read_one
 from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, UnknownSubscriptionError
-from sardonyx.model import DeadLetter, Document
+from sardonyx.inputs.documents import FileReader
+from sardonyx.model import DeadLetter
 
 
 @click.command()
 @common.subscription_options
 @click.option("--subscription-id", required=True, metavar="ID", help="The subscription to explain.")
 @old_flag("--id", "--subscription-id")
+@RECORD
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object instead of a tree.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -30,14 +33,15 @@ def explain(
     dtd: str | None,
     limits: dict[str, str],
     subscription_id: str,
+    record: str | None,
     stream: str | None,
     as_json: bool,
     documents: tuple[str, ...],
 ) -> None:
     """Show why a DOCUMENT does or does not satisfy a subscription.
 
-    DOCUMENT is a file, or - for standard input. A join needs one DOCUMENT for each of its blocks, in their order; each
-    counts as one second after the one before.
+    DOCUMENT is a file, - for standard input, or the id of a member or record as `sardonyx match` shows it. A join needs
+    one DOCUMENT for each of its blocks, in their order; each counts as one second after the one before.
 
     For a filter, you see which parts were true, the nodes that they selected, and how the index finds the subscription.
     For a transformation, you see the plan, what it shares with others, and the result. The exit code is 0 if the
@@ -49,6 +53,7 @@ def explain(
       sardonyx explain -s cheap.xq --subscription-id cheap message.xml
       sardonyx explain -s shipped.yaml --subscription-id shipped order.xml shipment.xml
       sardonyx explain -s queries.txt --subscription-id 17 --json - < message.xml
+      sardonyx explain -s queries.txt --subscription-id 17 --record paper 'all.xml.gz#41'
     """
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
@@ -61,13 +66,9 @@ def explain(
         broker = population.broker
         if len(documents) > 1 and subscription_id in broker and broker[subscription_id].language != "xscl":
             raise click.UsageError(f"{subscription_id!r} is no join, so it looks at one DOCUMENT")
-        given: list[Document] = []
-        for name in documents:
-            read = common.read_document(name, stream, settings.limits)
-            if isinstance(read, DeadLetter):
-                raise click.ClickException(str(read))
-            given.append(read)
+        reader = FileReader.of(record, settings.dtd, settings.limits)
         try:
+            given = [read_one(name, stream, reader) for name in documents]
             explanation = broker.explain(subscription_id, *given)
         except UnknownSubscriptionError as error:
             raise click.BadParameter(str(error), param_hint="--subscription-id") from error

@@ -16,17 +16,21 @@ from rich.table import Table
 from rich.text import Text
 
 from sardonyx.broker import Broker
-from sardonyx.cli import codes, common, tables
+from sardonyx.cli import codes, common
+from sardonyx.cli.documents import RECORD, read_all
 from sardonyx.cli.joined import Joiner
 from sardonyx.compat.cli import json_line
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
+from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import MatchResult
-from sardonyx.settings import BrokerSettings, MatcherName
+from sardonyx.settings import MatcherName
 
 _BATCH_DOCUMENTS = 256
 _BATCH_BYTES = 32 * 1024 * 1024
+_TABLE_ROWS = 1000
+"""A longer table is printed in parts, so that a dump need not fit in memory."""
 _SHOWN_IDS = 20
 _SHOWN_CHARACTERS = 500
 
@@ -51,6 +55,7 @@ class Outcome:
 
 @click.command()
 @common.subscription_options
+@RECORD
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
 @click.option(
     "--timestamp",
@@ -73,6 +78,7 @@ def match(
     ignore_namespaces: bool,
     dtd: str | None,
     limits: dict[str, str],
+    record: str | None,
     stream: str | None,
     timestamp: str | None,
     matcher: MatcherName | None,
@@ -87,7 +93,7 @@ def match(
 
     DOCUMENT is a file, a folder (all its files except hidden ones), a pattern for files, or - for standard input. Files
     named .jsonl, .ndjson or .parquet hold many documents, each with a payload and optionally document_id, stream and
-    timestamp.
+    timestamp. Other files may be compressed (gzip, bzip2, xz, zstd) or archives (zip, tar).
 
     Bad documents and bad subscriptions are reported, and all others still work. If several subscriptions have the same
     id, the last one counts, and the others are reported.
@@ -116,12 +122,14 @@ def match(
       sardonyx match -s alerts.yaml --nodes 'inbox/**/*.xml'
       sardonyx match -s cheap.xq --json inbox/ | jq -r .result
       sardonyx match -s queries.txt orders.parquet more.jsonl.gz
+      sardonyx match -s queries.txt --record '/dblp/*' --dtd dblp.dtd dblp.xml.gz
       sardonyx match -s same-burst.yaml --timestamp /*/Who/Date alerts/
       curl -s https://example.org/feed | sardonyx match -s feeds.csv --json -
       sardonyx match -s queries.txt -n v=http://www.ivoa.net/xml/VOEvent/v2.0 events/
     """
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
+        reader = FileReader.of(record, settings.dtd, settings.limits)
         population = common.load_population(sources, namespaces, ignore_namespaces, settings)
         names = common.expand(documents)
         stats = population.broker.stats()
@@ -130,9 +138,9 @@ def match(
         joiner = Joiner(population.broker, settings, timestamp, namespaces) if stats["joins"] else None
         output.refused(list(population.report.refused))
         done = found = letters = 0
-        has_tables = any(isinstance(name, str) and tables.holds_many(name) for name in names)
-        with common.progress("documents", None if has_tables else len(names)) as advance:
-            for batch in _batches(settings, names, stream):
+        is_one_each = record is None and all(str(name).lower().endswith(".xml") for name in names)
+        with common.progress("documents", len(names) if is_one_each else None) as advance:
+            for batch in _batches(read_all(names, stream, reader)):
                 outcomes = _match(population.broker, batch, nodes)
                 if joiner is not None:
                     outcomes += _join(population.broker, joiner, batch, outcomes, nodes)
@@ -145,24 +153,10 @@ def match(
     context.exit(codes.of(found, letters + len(population.report.refused)))
 
 
-def _documents(
-    settings: BrokerSettings, names: list[str | DeadLetter], stream: str | None
-) -> Iterator[Document | DeadLetter]:
-    for name in names:
-        if isinstance(name, DeadLetter):
-            yield name
-        elif tables.holds_many(name):
-            yield from tables.read_many(name, stream)
-        else:
-            yield common.read_document(name, stream, settings.limits)
-
-
-def _batches(
-    settings: BrokerSettings, names: list[str | DeadLetter], stream: str | None
-) -> Iterator[list[Document | DeadLetter]]:
+def _batches(documents: Iterator[Document | DeadLetter]) -> Iterator[list[Document | DeadLetter]]:
     batch: list[Document | DeadLetter] = []
     size = 0
-    for document in _documents(settings, names, stream):
+    for document in documents:
         batch.append(document)
         size += len(document.payload or b"") if isinstance(document, Document) else 0
         if len(batch) >= _BATCH_DOCUMENTS or size >= _BATCH_BYTES:
@@ -299,10 +293,14 @@ class _Table(_Text):
 
     def __init__(self, has_results: bool) -> None:
         super().__init__()
+        self._has_results = has_results
+        self._start()
+
+    def _start(self) -> None:
         self._table = Table(border_style="dim", header_style="bold")
         self._table.add_column("document", overflow="fold")
         self._table.add_column("subscriptions", overflow="fold", style="green")
-        if has_results:
+        if self._has_results:
             self._table.add_column("result", overflow="fold")
 
     def _show(self, outcome: Outcome) -> None:
@@ -317,6 +315,9 @@ class _Table(_Text):
             self._table.add_row(name, Text(ids + (f" and {more} more (--json lists all)" if more > 0 else "")))
         for who, text in outcome.texts.items():
             self._table.add_row(name, Text(printable(who)), _shown(text))
+        if self._table.row_count >= _TABLE_ROWS:
+            self._out.print(self._table)
+            self._start()
 
     def end(self, documents: int, subscriptions: int) -> None:
         if self._table.row_count:

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING
 import click
 
 from sardonyx.cli import codes, common
+from sardonyx.cli.documents import RECORD, read_all
+from sardonyx.inputs.documents import FileReader
 from sardonyx.model import Document
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
@@ -214,8 +216,11 @@ def match_waiting(store: str, schema: str | None) -> None:
 @SCHEMA
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.option("--stream", metavar="NAME", help="The stream that the documents belong to.")
+@RECORD
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a step.")
-def explain(store: str, schema: str | None, documents: tuple[str, ...], stream: str | None, as_json: bool) -> None:
+def explain(
+    store: str, schema: str | None, documents: tuple[str, ...], stream: str | None, record: str | None, as_json: bool
+) -> None:
     """Show the SQL that matches each DOCUMENT, the database's own plans, and how many rows each step gives.
 
     \b
@@ -224,11 +229,9 @@ def explain(store: str, schema: str | None, documents: tuple[str, ...], stream: 
     """
     with _opened(store, schema, _check_matching) as opened:
         from sardonyx.relational import Matcher
-        from sardonyx.settings import Limits
 
         read: list[Document] = []
-        for name in common.expand(documents):
-            document = common.read_document(name, stream, Limits()) if isinstance(name, str) else name
+        for document in read_all(common.expand(documents), stream, FileReader.of(record, None, None)):
             if isinstance(document, Document):
                 read.append(document)
             else:

@@ -18,12 +18,13 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from sardonyx.cli import codes, common
+from sardonyx.cli.documents import RECORD, read_one
 from sardonyx.cli.route_demo import demo
 from sardonyx.cli.route_site import FILE, opened
 from sardonyx.cli.route_subscriptions import subscribe, unsubscribe
 from sardonyx.cli.run import load_spark, spark_failures
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter
+from sardonyx.inputs.documents import FileReader
 from sardonyx.system.shutdown import end_within
 
 _END_SECONDS = 10.0
@@ -294,11 +295,14 @@ def _agreed(known: int | None, announced: int | None, unknown: str) -> str:
 
 @route.command()
 @FILE
+@RECORD
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object a subscription.")
 @click.argument("document", metavar="DOCUMENT")
 @click.pass_context
-def explain(context: click.Context, file: Path, stream: str | None, as_json: bool, document: str) -> None:
+def explain(
+    context: click.Context, file: Path, record: str | None, stream: str | None, as_json: bool, document: str
+) -> None:
     """Show who wants a DOCUMENT that is published at a site, and on which links it leaves.
 
     Nothing is sent. The exit code is 1 if nobody wants it.
@@ -310,9 +314,7 @@ def explain(context: click.Context, file: Path, stream: str | None, as_json: boo
     with opened(file) as settings:
         from sardonyx.routing.kafka import status as reading
 
-        given = common.read_document(document, stream, settings.limits)
-        if isinstance(given, DeadLetter):
-            raise click.ClickException(str(given))
+        given = read_one(document, stream, FileReader.of(record, None, settings.limits))
         takers = reading.explain(settings, given)
     table = Table("link", "site", "subscription", "query")
     for taker in takers:

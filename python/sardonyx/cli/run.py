@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.cli import codes, common, java, places
+from sardonyx.cli.documents import RECORD
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import from_microseconds
 from sardonyx.system.locations import local_path
@@ -70,10 +72,10 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option("--source-format", metavar="NAME", help="Spark's format of the source.  [default: binaryFile]")
 @old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
 @_options("source")
-@click.option("--record", metavar="NAME", help="Split large files: the element that is one document.")
+@RECORD
 @click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
 @click.option("-s", "--subscriptions", metavar="PATH", help="A subscriptions file or folder, or a saved index.")
-@click.option("--dtd", metavar="FILE", help="The DTD that most documents follow: changes costs, no answer.")
+@click.option("--dtd", metavar="FILE", help="The DTD that most documents follow. Files get their entities from it.")
 @click.option("--sink", metavar="PATH", help="Where the results go.  [default: print them]")
 @click.option("--sink-format", metavar="NAME", help="Spark's format of the sink.  [default: parquet with --sink]")
 @old_flag("--sink-kind", "--sink-format", ("parquet", "jsonl", "console"))
@@ -196,6 +198,8 @@ def _check(settings: PipelineSettings) -> None:
     is_local = places.default_file_system_is_local(settings.spark)
     if settings.source.path is not None and is_local:
         places.check_source(settings.source.path, settings.checkpoint is not None)
+    if settings.source.record is not None:
+        check_record(settings.source.record)
     if (dtd := local_dtd(settings.dtd)) is not None:
         read_schema(dtd)
     subscriptions = local_path(settings.subscriptions, "subscriptions")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,9 +12,11 @@ from rich.table import Table
 from rich.text import Text
 
 from sardonyx.cli import common
+from sardonyx.cli.documents import read_all
 from sardonyx.errors import SettingsError
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter
+from sardonyx.inputs.documents import FileReader
+from sardonyx.model import DeadLetter, Document
 
 # The commands import the generators when they run, so that other commands start without them.
 if TYPE_CHECKING:
@@ -141,7 +142,9 @@ def make(
             query_shape=_parameters(query_shape),
             dtd=dtd,
             root=root,
-            samples=[_sample(name) for name in common.expand(samples)] if samples else None,
+            samples=[_sample(each) for each in read_all(common.expand(samples), None, FileReader())]
+            if samples
+            else None,
             records=records,
             notifications=notifications,
         )
@@ -170,10 +173,10 @@ def make(
     common.console().print(table)
 
 
-def _sample(name: str | DeadLetter) -> bytes:
-    if isinstance(name, DeadLetter):
-        raise click.ClickException(str(name))
-    return sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
+def _sample(document: Document | DeadLetter) -> bytes:
+    if isinstance(document, DeadLetter):
+        raise click.ClickException(str(document))
+    return document.payload.encode() if isinstance(document.payload, str) else document.payload or b""
 
 
 def _parameters(given: dict[str, str]) -> dict[str, Any]:

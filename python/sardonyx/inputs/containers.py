@@ -65,12 +65,9 @@ class _Unpacker:
             self._on_skip("", "the archive is empty")
 
     def _packed(self) -> Iterator[bytes]:
-        try:
-            for data in chunks(self._file.read):
-                self._budget.packed += len(data)
-                yield data
-        except OSError as error:
-            raise unreadable(str(error)) from None
+        for data in chunks(self._file.read):
+            self._budget.packed += len(data)
+            yield data
 
     def _unpack(self, suffix: str, content: Stream, depth: int) -> Iterator[Member]:
         budget, head = self._budget, content.peek(HEAD_BYTES)

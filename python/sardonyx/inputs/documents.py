@@ -7,7 +7,7 @@ import logging
 import os
 import re
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from typing import IO, NamedTuple, TypeAlias
 
@@ -17,7 +17,6 @@ from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, SettingsError, from_core
 from sardonyx.inputs.containers import Member, unpack
 from sardonyx.inputs.entities import Entities
-from sardonyx.inputs.streams import unreadable
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import Limits
 
@@ -118,26 +117,24 @@ class FileReader:
         self, source: Source, name: str, stream: str | None = None, on_skip: Callable[[str], None] | None = None
     ) -> Iterator[Document | DeadLetter]:
         """The documents of one file."""
-        for item in self.items(source, name, on_skip):
-            if isinstance(item.payload, bytes):
-                yield Document(name + item.suffix, item.payload, stream)
-            else:
-                yield replace(DeadLetter.of(item.payload), document_id=name + item.suffix)
+        try:
+            for item in self.items(source, name, on_skip):
+                if isinstance(item.payload, bytes):
+                    yield Document(name + item.suffix, item.payload, stream)
+                else:
+                    yield replace(DeadLetter.of(item.payload), document_id=name + item.suffix)
+        except OSError as error:
+            yield DeadLetter("source", str(error), name)
 
     def items(self, source: Source, name: str, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
-        """The same, with the parts of their ids; `name` is for messages."""
+        """The same, with the parts of their ids; `name` is for messages. Raises `OSError`, for callers that retry."""
 
         def skip(suffix: str, reason: str) -> None:
             (on_skip or _logger.warning)(f"{name + suffix!r} is skipped: {reason}")
 
-        with ExitStack() as stack:
-            if isinstance(source, str | os.PathLike):
-                try:
-                    source = stack.enter_context(open(source, "rb"))
-                except (OSError, ValueError) as error:
-                    yield self.failure(unreadable(str(error)))
-                    return
-            file = io.BytesIO(source) if isinstance(source, bytes | bytearray | memoryview) else source
+        if isinstance(source, bytes | bytearray | memoryview):
+            source = io.BytesIO(source)
+        with open(source, "rb") if isinstance(source, str | os.PathLike) else nullcontext(source) as file:
             for member in unpack(file, self.limits, skip):
                 if self.record is None:
                     yield Item(member.suffix, None, self._whole(member))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from sardonyx.errors import SettingsError
@@ -26,10 +27,14 @@ def read_schema(dtd: str | os.PathLike[str]) -> Schema:
     """
     # Most brokers have no DTD and need nothing of this.
     from sardonyx.inputs.dtd import read
+    from sardonyx.inputs.entities import Entities
 
     try:
         elements = read(dtd).elements
     except SettingsError as error:
+        with suppress(SettingsError):
+            if Entities.read(dtd).texts:
+                return {}, []  # it serves for its entities alone
         raise SettingsError(f"dtd: {error.message}") from None
     children = {name: _children(element, elements) for name, element in elements.items()}
     return children, _sibling_order(elements, children)

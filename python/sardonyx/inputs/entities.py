@@ -63,8 +63,10 @@ class Entities:
         probe = f'<!DOCTYPE a [<!ENTITY % sardonyx.dtd SYSTEM "{uri}">%sardonyx.dtd;]><a/>'
         try:
             tree = etree.fromstring(probe, parser).getroottree()
-        except etree.XMLSyntaxError as error:
-            raise SettingsError(f"dtd: {'the text' if is_text else source} is not a DTD: {error.msg}") from None
+        except etree.XMLSyntaxError:
+            first, what = parser.error_log.filter_from_errors()[0], "the text" if is_text else source
+            place = f"line {first.line}, column {first.column}"
+            raise SettingsError(f"dtd: {what} is not a DTD: {place}: {first.message}") from None
         # lxml lists parameter entities among the others; only its serialisation tells them apart.
         written = _DECLARATION.findall(etree.tostring(tree, encoding="unicode"))
         general = {(name, double or single) for name, double, single in written}

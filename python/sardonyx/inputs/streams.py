@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -69,7 +70,7 @@ def unreadable(message: str) -> DocumentError:
 
 @contextmanager
 def format_errors(name: str) -> Iterator[None]:
-    """Turn what the library of a format raises for bad data into a `DocumentError`."""
+    """Turn what the library of a format raises for bad data into a `DocumentError`; I/O errors pass."""
     try:
         yield
     except EOFError:
@@ -79,7 +80,9 @@ def format_errors(name: str) -> Iterator[None]:
     except (DocumentError, MemoryError):
         raise
     except Exception as error:  # besides their own errors, they raise `IndexError`, `struct.error` and many others
-        raise unreadable(f"the {name} data is truncated or corrupt: {error}") from None
+        if isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):  # EINVAL: a seek to a corrupt offset
+            raise
+        raise unreadable(f"the {name} data is truncated or corrupt: {error}") from error
 
 
 @dataclass(slots=True)

@@ -12,11 +12,11 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import StringType, TimestampType
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import FileReader
+from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.inputs.growing import too_large, whole_content
-from sardonyx.spark.inputs.records import record_rows
+from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.schemas import REASON
 from sardonyx.system.locations import uri_scheme
 
 __all__ = ["source_documents"]
@@ -83,26 +83,35 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         "timestamp": sf.expr(source.timestamp or "null"),
     }
     if source.record is not None:
-        found = record_rows(found.select("path", "modificationTime"), source.record, limits=settings.limits)
-        columns["document_id"] = sf.concat(document_id, sf.lit("#"), sf.col("record").cast("string"))
+        found = document_rows(found.select("path", "modificationTime"), _reader(settings), suffix="suffix")
+        columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
-    elif is_files and source.payload == "content" and (is_local or not streaming):
-        documents = _within_limit(found, columns, settings.limits.document_bytes)
+    elif is_files and source.payload == "content":
+        documents = _unpacked(found, columns, _reader(settings), is_local)
     else:
         documents = _select(found, **columns)
     return _in_session_zone(documents) if source.timestamp else documents
 
 
-def _within_limit(files: DataFrame, columns: dict[str, Column], limit: int) -> DataFrame:
-    """Files as documents, without reading those above the limit, which could exhaust an executor's memory."""
-    if files.isStreaming:
-        # The union below would be a second source in the checkpoint.
-        read = _select(files, **columns | {"payload": whole_content(limit)})
-        return read.withColumns({"error": sf.col("payload.error"), "payload": sf.col("payload.content")})
-    nothing = sf.lit(None)
-    error = sf.struct(sf.lit("limit"), sf.lit(too_large(limit)), nothing, nothing).cast(REASON)
-    small = _select(files.where(sf.col("length") <= limit), **columns, error=nothing)
-    return small.union(_select(files.where(sf.col("length") > limit), **columns | {"payload": nothing}, error=error))
+def _reader(settings: PipelineSettings) -> FileReader:
+    return FileReader.of(settings.source.record, local_dtd(settings.dtd), settings.limits)
+
+
+def _unpacked(files: DataFrame, columns: dict[str, Column], reader: FileReader, is_local: bool) -> DataFrame:
+    """Files, or their members, as documents. Workers stream local files; Spark reads all others whole."""
+    about = {name: column for name, column in columns.items() if name != "payload"} | {"path": sf.col("path")}
+    if is_local:
+        files = _select(files, **about)
+    elif files.isStreaming:  # the union below would be a second source in the checkpoint
+        files = _select(files, **about, content=sf.col("content"))
+    else:  # a file above the limit could exhaust an executor's memory
+        fits = sf.col("length") <= reader.limits.document_bytes
+        small = _select(files.where(fits), **about, content=sf.col("content"))
+        files = small.union(_select(files.where(~fits), **about, content=sf.lit(None)))
+    rows = document_rows(
+        files, reader, content=None if is_local else "content", suffix="suffix", waits=files.isStreaming
+    )
+    return rows.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

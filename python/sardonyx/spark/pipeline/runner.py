@@ -6,6 +6,7 @@ Results are rows of `schemas.JOINED`, one for each notification and for each fau
 from __future__ import annotations
 
 import logging
+import os
 import signal
 import threading
 import time
@@ -20,6 +21,8 @@ from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx import compat
+from sardonyx.generations import is_published
+from sardonyx.inputs.entities import Entities
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
@@ -30,6 +33,7 @@ from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import checkpoint_path
 from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.subscriptions import is_index
 from sardonyx.system.locations import local_path
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
@@ -111,13 +115,20 @@ def run_documents(
         _run_stream(documents, settings, settings.checkpoint, on_batch, hooks)
 
 
+def _index_dtd(settings: PipelineSettings) -> str | os.PathLike[str] | None:
+    """The DTD to build the index with. Beside a finished index, one with entities serves for these alone."""
+    path, dtd = local_path(settings.subscriptions, "subscriptions"), local_dtd(settings.dtd)
+    is_finished = is_published(path) or (settings.checkpoint is None and is_index(path))
+    return None if dtd is not None and is_finished and Entities.read(dtd).texts else dtd
+
+
 def _run_once(
     documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
 ) -> None:
     spark = documents.sparkSession
     started, counts = time.monotonic(), Observation()
     sink = open_sink(spark, settings, None)
-    population = prepare(settings.subscriptions, limits=settings.limits, dtd=settings.dtd)
+    population = prepare(settings.subscriptions, limits=settings.limits, dtd=_index_dtd(settings))
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits)
@@ -190,7 +201,7 @@ def _run_stream(
             hooks.batch(each, batch, batch_id)
 
     columns = ("payload", "document_id", "stream", "timestamp")
-    options = (settings.joins, settings.limits, settings.dtd, settings.allow_state_loss)
+    options = (settings.joins, settings.limits, _index_dtd(settings), settings.allow_state_loss)
     each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options)
     each.checkpoint.check_start()
     sink = open_sink(documents.sparkSession, settings, each.checkpoint)

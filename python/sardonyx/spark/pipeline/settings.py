@@ -57,11 +57,15 @@ class SourceSettings(Settings, frozen=True):
     """
 
     path: str | None = Field(default=None, description="A file, a folder or a pattern; for formats that have one.")
-    format: str = Field(default="binaryFile", description="Any format of Spark. `binaryFile`: each file is a document.")
+    format: str = Field(
+        default="binaryFile",
+        description="Any format of Spark. `binaryFile`: each file, or member of an archive, is a document.",
+    )
     options: dict[str, str] = Field(default={}, description="Options of Spark's reader, such as `pathGlobFilter`.")
     columns: str | None = Field(default=None, description="The schema, as DDL. None: as Spark finds it.")
     record: str | None = Field(
-        default=None, description="Name of the element that is one document, to split large files into their records."
+        default=None,
+        description="The element that is one document, to split files into records: a name, a path or alternatives.",
     )
     payload: str = Field(default="payload", description="The column with the XML, or an SQL expression of it.")
     document_id: str = Field(
@@ -148,7 +152,9 @@ class PipelineSettings(Settings, frozen=True):
         default_factory=lambda: given_limits(None),
         description="What a document and a query may cost.",
     )
-    dtd: Dtd | None = Field(default=None, description="The DTD that most documents follow.")
+    dtd: Dtd | None = Field(
+        default=None, description="The DTD that most documents follow. Files get their entities from it."
+    )
     allow_state_loss: bool = Field(
         default=False,
         description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "

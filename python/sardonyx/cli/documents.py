@@ -1,0 +1,73 @@
+"""The documents that a command line names."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Iterable, Iterator
+from dataclasses import asdict
+from itertools import islice
+
+import click
+
+from sardonyx.cli import common, tables
+from sardonyx.errors import from_core
+from sardonyx.inputs.documents import FileReader
+from sardonyx.model import DeadLetter, Document
+
+RECORD = click.option(
+    "--record", metavar="NAME",
+    help="Split files: the element that is one document. Also 'article|book', '/dblp/*', '{URI}item', or '*' for "
+    "concatenated documents.",
+)  # fmt: skip
+
+
+def read_all(
+    names: Iterable[str | DeadLetter], stream: str | None, reader: FileReader
+) -> Iterator[Document | DeadLetter]:
+    """The documents in the files that `common.expand` found."""
+    for name in names:
+        if isinstance(name, DeadLetter):
+            yield name
+        elif tables.holds_many(name):
+            yield from tables.read_many(name, stream)
+        else:
+            yield from read_file(name, stream, reader)
+
+
+def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Document | DeadLetter]:
+    """The documents of one file, or of standard input for `-`."""
+    if name == "-":
+        yield from reader.documents(sys.stdin.buffer, name, stream, common.warn)
+        return
+    try:
+        with open(name, "rb") as file:
+            yield from reader.documents(file, name, stream, common.warn)
+    except OSError as error:
+        yield common.unreadable(name, error)
+
+
+def read_one(name: str, stream: str | None, reader: FileReader) -> Document:
+    """The only document of a file, or the one with an id such as `a.zip!/b.xml#3`.
+
+    Raises `click.ClickException` if there is none, and `DocumentError` if it is refused.
+    """
+    files = [name, *(name[: mark.start()] for mark in re.finditer(r"!/|#\d+$", name))]
+    file = next((each for each in files if each == "-" or (os.path.exists(each) and not os.path.isdir(each))), name)
+    documents = read_file(file, stream, reader)
+    if file != name:
+        # An error of the whole file explains why its member is missing.
+        ids = {Document: [name], DeadLetter: [name, file]}
+        documents = islice((each for each in documents if each.document_id in ids[type(each)]), 1)
+    match list(islice(documents, 2)):
+        case [DeadLetter(kind="missing_payload") as letter]:
+            raise click.ClickException(str(letter))
+        case [DeadLetter() as letter]:
+            raise from_core(letter.kind, asdict(letter))
+        case [Document() as only]:
+            return only
+        case [first, _]:
+            raise click.UsageError(f"{name} holds several documents; name one by its id: {first.document_id!r}")
+    advice = "; the id of a record needs --record" if "#" in name and reader.record is None else ""
+    raise click.UsageError(f"no such document: {name}{advice}")
