@@ -545,6 +545,19 @@ fn refusals_say_where_and_why() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+fn chain(blocks: usize) -> String {
+    let joins = (1..blocks).map(|number| format!(" JOIN{{x{} = x{number}, 1}} //a->x{number}", number - 1));
+    format!("//a->x0{}", joins.collect::<String>())
+}
+
+#[test]
+fn a_chain_that_would_compile_to_gigabytes_is_refused() {
+    assert_eq!(on_a_small_stack(chain(1_000)).ok().as_deref(), Some("1000 blocks"));
+    let error = on_a_small_stack(chain(5_000)).expect_err("every root passes all later operators");
+    assert_eq!(error.kind, Kind::Limit);
+    assert!(error.message.contains("query_bytes"), "{error}");
+}
+
 fn on_a_small_stack(text: String) -> Result<String, XsclError> {
     let run = move || parse(&text, &context()).map(|query| format!("{} blocks", query.blocks.len()));
     std::thread::Builder::new().stack_size(1 << 20).spawn(run).expect("a thread").join().expect("no panic")
@@ -590,10 +603,7 @@ fn huge_texts_do_not_overflow_the_stack() {
         format!("//a->x JOIN{{{}x = y, 1}} //b->y", "x/c = y//d AND ".repeat(30_000)),
         format!("//a{}->x", "/a".repeat(100_000)),
         format!("//a[{}b->x]", "b and ".repeat(60_000)),
-        format!(
-            "//a->x0{}",
-            (1..20_000).map(|number| format!(" JOIN{{x0 = x{number}, 1}} //a->x{number}")).collect::<String>()
-        ),
+        format!("SELECT <r/> FROM {}", chain(20_000)),
     ] {
         let shown: String = text.chars().take(60).collect();
         if let Err(error) = on_a_small_stack(text) {

@@ -76,7 +76,29 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         Some(constructor) => parser.select(constructor)?,
         None => Select::Roots,
     };
-    Ok(JoinQuery { select, blocks: parser.finish()?, operators, publish })
+    let query = JoinQuery { select, blocks: parser.finish()?, operators, publish };
+    let (carried, limit) = (carried_nodes(&query), limits.length_bytes);
+    if carried > limit {
+        let message =
+            format!("the chain passes {carried} nodes between its operators, more than query_bytes = {limit}");
+        return error(XsclErrorKind::Limit, message, 0);
+    }
+    Ok(query)
+}
+
+/// How often an operator passes a node on to the next one. The compiled chain has this size, which can be quadratic
+/// in the length of the text.
+fn carried_nodes(query: &JoinQuery) -> usize {
+    let hops = |block: usize, operator: usize| (operator + 1).saturating_sub(block.max(1));
+    let last = query.operators.len().saturating_sub(1);
+    let selected: usize = match &query.select {
+        Select::Roots => (0..query.blocks.len()).map(|block| hops(block, last)).sum(),
+        Select::Construct { variables, .. } => variables.iter().map(|at| hops(at.block.into(), last)).sum(),
+    };
+    let compared = query.operators.iter().enumerate().flat_map(|(number, operator)| {
+        operator.equalities.iter().map(move |equality| hops(equality.left.at.block.into(), number))
+    });
+    selected + compared.sum::<usize>()
 }
 
 /// What the parser needs to know of a piece of XPath.
