@@ -16,6 +16,7 @@ from pydantic import AfterValidator, Field, HttpUrl, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import check_record
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.system.locations import local_path
 
@@ -33,6 +34,7 @@ class SourceSettings(Settings, frozen=True):
 
     feed: str | None = Field(default=None, description="The URL of an RSS or Atom feed.")
     folder: _Folder | None = Field(default=None, description="A folder whose new files are documents.")
+    record: str | None = Field(default=None, description="For a folder of dumps: the element that is one document.")
     every_seconds: float | None = Field(
         default=None, ge=1, description="Seconds between two looks at it. By default 60 for a feed, 1 for a folder."
     )
@@ -41,6 +43,8 @@ class SourceSettings(Settings, frozen=True):
     def _is_one(self) -> Self:
         if (self.feed is None) == (self.folder is None):
             raise PydanticCustomError("source", "It must have either a feed or a folder")
+        if self.record is not None and check_record(self.record) and self.folder is None:
+            raise PydanticCustomError("source", "It must have a folder, for record")
         return self
 
     @property

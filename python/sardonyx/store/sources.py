@@ -7,6 +7,8 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from sardonyx.model import DeadLetter, Document
+from sardonyx.store.documents import quarantine
 from sardonyx.store.store import Store
 from sardonyx.store.tables import source, source_item
 
@@ -31,3 +33,10 @@ def save(
             connection.execute(sa.delete(source_item).filter_by(**key, item=sa.bindparam("outdated")), outdated)
         if marks:
             connection.execute(sa.insert(source_item), [{**key, "item": item, "mark": marks[item]} for item in marks])
+
+
+def refuse(store: Store, stream: str, letters: Iterable[DeadLetter]) -> None:
+    """Write the dead letters of files or members that gave no payload; each once, however often it comes."""
+    with store.writing() as connection:
+        for letter in letters:
+            quarantine(connection, Document(letter.document_id or "", None, stream), letter)

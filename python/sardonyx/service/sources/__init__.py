@@ -36,7 +36,7 @@ async def _follow(service: Service, stream: str, source: SourceSettings) -> None
         try:
             memory = await asyncio.to_thread(Memory, service, source.name, stream)
             if source.feed is None:
-                await FolderReader(service, memory, source.seconds).run()
+                await FolderReader(service, memory, source.seconds, source.record).run()
             else:
                 networks = (*service.settings.allowed_networks, *own_network(source.feed))
                 async with outgoing.client(networks) as client:

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import os
 import time
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from typing import IO
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
-from sardonyx.model import Document
+from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.model import DeadLetter, Document
 from sardonyx.service.service import Service
 from sardonyx.service.sources.memory import Memory
-from sardonyx.service.sources.publishing import document_of, fingerprint, last_number, publish
+from sardonyx.service.sources.publishing import document_of, documents_of, last_number, publish
+from sardonyx.store import sources
 from sardonyx.system.folders import below
 
 __all__ = ["FolderReader"]
@@ -26,7 +30,9 @@ _SETTLED_SECONDS = 2.0
 _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
-"""Files that are published together."""
+"""How much is read before it is published."""
+_DOCUMENT_BYTES = 4096
+"""What a document counts beside its payload."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,18 +54,32 @@ class _Unfinished:
     is_broken: bool = False
 
 
+@dataclass(slots=True)
+class _Batch:
+    """What is published together: many small files, or a part of a large one."""
+
+    documents: list[Document] = field(default_factory=list)
+    since: list[int] = field(default_factory=list)
+    """See `publish`."""
+    letters: list[DeadLetter] = field(default_factory=list)
+    marks: dict[str, str] = field(default_factory=dict)
+    """Size, time and hash of the files that end in this batch."""
+
+
 class FolderReader:
     """Looks at a folder and the folders in it again and again. Files stay where they are.
 
     A file is published when it is well-formed, so that nobody sees half of one. If it changes later, it is published
-    again. Names that start with a dot are left out: programs write there what they rename when it is complete.
+    again; of an archive or a dump, only the documents that are new. Names that start with a dot are left out:
+    programs write there what they rename when it is complete.
     """
 
-    def __init__(self, service: Service, memory: Memory, every_seconds: float) -> None:
+    def __init__(self, service: Service, memory: Memory, every_seconds: float, record: str | None = None) -> None:
         self._service = service
         self._memory = memory
         self._every = timedelta(seconds=every_seconds)
-        self._profile = service.profile(memory.stream)
+        self._reader = FileReader.of(record, service.settings.broker.dtd, service.settings.broker.limits)
+        self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(service.settings.broker)
         self._look_seconds = 0.0
@@ -85,10 +105,9 @@ class FolderReader:
             items = still if error is None else items | still
             new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
             self._look_seconds = time.monotonic() - started
-            while new:
-                some, documents = await asyncio.to_thread(self._next, new)
-                items |= await self._publish(documents)
-                new = new[some:]
+            batches = self._batches(new)
+            while new and (batch := await asyncio.to_thread(next, batches, None)):
+                items |= await self._publish(batch)
             error = error or self._fault
         except OSError as failure:
             error = str(failure)
@@ -97,19 +116,13 @@ class FolderReader:
             error = f"{type(failure).__name__}: {failure}"
         await asyncio.to_thread(self._memory.keep, items, error, self._every)
 
-    async def _publish(self, files: Sequence[tuple[_File, Document]]) -> dict[str, str]:
-        """Publish the contents of files, unless only their times have changed; returns their marks."""
-        contents = {file.name: fingerprint(document.payload or b"") for file, document in files}
-        documents, since = [], []
-        for file, document in files:
-            # Size, time, hash, and the last number of a document when that was published.
-            *_, content, number = self._memory.items.get(file.name, "").rjust(3).split(" ")
-            if content != contents[file.name]:
-                documents.append(document)
-                since.append(int(number or 0) if content else 0)
-        await publish(self._service, documents, since=since)
+    async def _publish(self, batch: _Batch) -> dict[str, str]:
+        """Publish a batch; returns the marks of its files."""
+        await publish(self._service, batch.documents, since=batch.since)
+        if batch.letters:
+            await asyncio.to_thread(sources.refuse, self._service.store, self._memory.stream, batch.letters)
         last = await asyncio.to_thread(last_number, self._service)
-        return {file.name: f"{file.mark} {contents[file.name]} {last}" for file, _ in files}
+        return {name: f"{mark} {last}" for name, mark in batch.marks.items()}
 
     def _files(self) -> tuple[Mapping[str, _File], str | None]:
         """All files by name, and what cannot be looked into."""
@@ -122,52 +135,91 @@ class FolderReader:
             except OSError:
                 continue  # it is gone again
             name = os.fsencode(os.path.relpath(path, folder)).decode("utf-8", "backslashreplace")
-            files[name] = _File(name, path, f"{status.st_size} {status.st_mtime_ns}", status.st_mtime)
+            files[name] = _File(name, path, _mark(status), status.st_mtime)
         fault = next(iter(found.faults), None)
         return files, None if fault is None else f"{fault.filename}: {fault.strerror}"
 
-    def _next(self, files: Sequence[_File]) -> tuple[int, list[tuple[_File, Document]]]:
-        """How many of the files were looked at, and the documents of those that are complete."""
-        documents: list[tuple[_File, Document]] = []
-        size = 0
-        for number, file in enumerate(files):
-            if size > _BYTES:
-                return number, documents
+    def _batches(self, files: Sequence[_File]) -> Iterator[_Batch]:
+        """The files that are complete. Each batch takes a bounded time to read, so that polling can be stopped."""
+        self._batch, size = _Batch(), 0
+        for file in files:
             try:
-                document = self._read(file)
+                for read in self._read(file):
+                    if (size := size + read) > _BYTES:
+                        yield self._batch
+                        self._batch, size = _Batch(), 0
+            except FileNotFoundError:
+                continue
             except OSError as fault:
                 # It is tried again at the next look, and keeps back no other file.
                 self._fault = f"{file.path}: {fault.strerror}"
-                continue
-            if document is not None:
-                documents.append((file, document))
-                size += len(document.payload or b"")
-        return len(files), documents
+        yield self._batch
 
-    def _read(self, file: _File) -> Document | None:
-        """A file as a document; None if it may still be written."""
+    def _read(self, file: _File) -> Iterator[int]:
+        """Add a file to the batch, unless it may still be written; yields the bytes read, step by step."""
         age = time.time() - file.changed_at
         known = self._unfinished.get(file.name)
         if known is None or known.mark != file.mark:
             known = self._unfinished[file.name] = _Unfinished(file.mark, time.monotonic())
             if age < _SETTLED_SECONDS:
-                return None
+                return
         # The clock of a file server may be another one.
         has_time = age < _PATIENCE_SECONDS and time.monotonic() - known.since < _PATIENCE_SECONDS
         if known.is_broken and has_time:
-            return None
-        try:
-            with open(file.path, "rb") as opened:
-                payload = opened.read(self._service.settings.broker.limits.document_bytes + 1)
-        except FileNotFoundError:
-            return None
-        try:
-            self._broker.match(payload)
-            facts = None if self._profile is None else self._profile.facts(payload)
-        except DocumentError:
-            known.is_broken = True
-            if has_time:
-                return None
-            facts = None
+            return
+        # Size, time, hash, and the last number of a document when that was published.
+        *_, published, number = self._memory.items.get(file.name, "").rjust(3).split(" ")
+        with open(file.path, "rb") as opened:
+            content = yield from self._inspect(opened, has_time)
+            known.is_broken = content is None
+            if content is None:
+                return
+            if content != published:
+                if _mark(os.fstat(opened.fileno())) != file.mark:
+                    return  # it is being written again
+                opened.seek(0)
+                for item in self._reader.items(opened, file.path):
+                    # The unchanged members and records of a changed file are duplicates.
+                    since = int(number or 0) if published and not item.suffix else 0
+                    self._add(file.name + item.suffix, item.payload, since)
+                    yield _size(item)
         del self._unfinished[file.name]
-        return document_of(payload, facts, file.name, self._memory.stream)
+        self._batch.marks[file.name] = f"{file.mark} {content}"
+
+    def _inspect(self, opened: IO[bytes], has_time: bool) -> Generator[int, None, str | None]:
+        """The hash of a file's content; None if it has time left and looks unfinished. Yields as `_read`."""
+        digest, last = hashlib.blake2b(digest_size=8), None  # of one document, this is its `fingerprint`
+        for last in self._reader.items(opened, "", on_skip=lambda _: None):
+            digest.update(last.suffix.encode())
+            digest.update(last.payload if isinstance(last.payload, bytes) else last.payload.kind.encode())
+            yield _size(last)
+        return None if has_time and last is not None and not self._ends_well(last) else digest.hexdigest()
+
+    def _ends_well(self, last: Item) -> bool:
+        if isinstance(last.payload, DocumentError):
+            return False
+        try:
+            for document in [] if last.suffix else documents_of(self._service, self._memory.stream, last.payload, "-"):
+                self._broker.match(document)
+        except DocumentError:
+            return False
+        return True
+
+    def _add(self, name: str, payload: bytes | DocumentError, since: int) -> None:
+        if isinstance(payload, DocumentError):
+            self._batch.letters.append(replace(DeadLetter.of(payload), document_id=name))
+            return
+        try:
+            documents = documents_of(self._service, self._memory.stream, payload, name)
+        except DocumentError:  # publishing makes it a dead letter that keeps the payload
+            documents = [document_of(payload, None, name, self._memory.stream)]
+        self._batch.documents += documents
+        self._batch.since += [since] * len(documents)
+
+
+def _mark(status: os.stat_result) -> str:
+    return f"{status.st_size} {status.st_mtime_ns}"
+
+
+def _size(item: Item) -> int:
+    return _DOCUMENT_BYTES + (len(item.payload) if isinstance(item.payload, bytes) else 0)
