@@ -242,7 +242,9 @@ class Limits(Settings, OldLimits, frozen=True):
         "times the file's bytes",
         "The same as a multiple of the compressed size. It applies above 256 MiB, and stops decompression bombs early.",
     )
-    archive_members: Whole = _count(100_000, "members", "Members of one archive, with those of the archives in it.")
+    archive_members: Whole = _count(
+        100_000, "members", "Members of one archive, with those of the archives in it; also documents in one envelope."
+    )
     archive_depth: Whole = _count(
         4, "levels", "Nesting of compression and archives: a `.tar.gz` has 2. With 0 nothing is unpacked.", 0, 16
     )

@@ -53,7 +53,10 @@ def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits |
     root = root_name(payload) if envelopes else None
     for envelope in envelopes:
         if envelope.root == root:
-            fragments = split(payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits)
+            most = (limits or Limits()).archive_members
+            fragments = split(
+                payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits, max_parts=most
+            )
             if documents := [fragment.payload for fragment in fragments]:
                 return documents
     return []

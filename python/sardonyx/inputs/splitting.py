@@ -6,6 +6,7 @@ import io
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 from urllib.parse import urljoin
 
@@ -55,11 +56,12 @@ def split(
     *,
     base: str = "",
     limits: Limits | None = None,
+    max_parts: int | None = None,
 ) -> Iterator[Fragment]:
     """The outermost elements that `xpath` selects, in document order. `base` is the URI of the payload.
 
     The payload may be several documents; the XPath is evaluated on each. Raises `DocumentError`, and
-    `SubscriptionError` for a wrong XPath.
+    `SubscriptionError` for a wrong XPath. More than `max_parts` selected elements or documents are a `LimitError`.
 
     >>> [(each.payload, each.base) for each in split("<a xmlns:p='u' xml:base='x/'><b/></a><c/>", "/a/b | /c")]
     [(b"<b xmlns:p='u'/>", 'x/'), (b'<c/>', '')]
@@ -67,8 +69,11 @@ def split(
     limits = limits or Limits()
     source = decode(payload).encode()
     room = _GROWTH * limits.document_bytes
-    for offset, text, document in _documents(source, limits):
-        extents = document.extents(xpath, namespaces, limits.cost_limit)
+    selection, parts = xpath if max_parts is None else f"({xpath})[position() <= {max_parts + 1}]", 0
+    for offset, text, document in _documents(source, limits, max_parts):
+        extents = document.extents(selection, namespaces, limits.cost_limit)
+        parts += len(extents)
+        _check_parts(parts, max_parts)
         if None in extents:
             raise DocumentError(f"{xpath} selects an element inside an entity, which cannot be cut out")
         if not extents:
@@ -82,7 +87,12 @@ def split(
             yield fragment
 
 
-def _documents(source: bytes, limits: Limits) -> Iterator[tuple[int, bytes, _core.Document]]:
+def _check_parts(parts: int, max_parts: int | None) -> None:
+    if max_parts is not None and parts > max_parts:
+        raise LimitError(f"it holds more than {max_parts:,} documents: raise limits.archive_members")
+
+
+def _documents(source: bytes, limits: Limits, max_parts: int | None) -> Iterator[tuple[int, bytes, _core.Document]]:
     """Offset, text and tree of each of the concatenated documents."""
     for_core = limits.for_core()
     try:
@@ -91,9 +101,11 @@ def _documents(source: bytes, limits: Limits) -> Iterator[tuple[int, bytes, _cor
         return
     except NotWellFormedError as error:
         try:
-            ends = [record["end"] for record in _records(_DECLARATION.sub(_blank, source), "*", limits)]
+            records = _records(_DECLARATION.sub(_blank, source), "*", limits)
+            ends = [record["end"] for record in islice(records, max_parts and max_parts + 1)]
         except DocumentError:
             raise error from None
+    _check_parts(len(ends), max_parts)
     start = 0
     for end in [*ends[:-1], len(source)]:
         text = _without_encoding(source[start:end])

@@ -2,27 +2,24 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 from datetime import datetime
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
-from fastapi.concurrency import run_in_threadpool
 from pydantic_core import to_json
 
-from sardonyx.errors import DocumentError
-from sardonyx.model import Document, is_unicode
+from sardonyx.model import is_unicode
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState
+from sardonyx.service.api.uploads import Upload
 from sardonyx.service.delivery.log import as_fields
+from sardonyx.service.formats.identity import causal_order
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
 from sardonyx.store.records import Published
 
-__all__ = ["router"]
+__all__ = ["publish_upload", "router"]
 
 _SHOWN = 100
-_LINES = ("application/x-ndjson", "application/jsonl", "application/json-lines")
 _UNSAFE = {
     # A document may hold pages with scripts of its own.
     "Content-Security-Policy": "default-src 'none'; sandbox",
@@ -48,7 +45,44 @@ def fields_of(published: Published) -> dict[str, Any]:
     if published.undecided:
         names = ("kind", "message", "document_id", "subscription_id", "line", "column")
         fields["undecided"] = [{name: getattr(each, name) for name in names} for each in published.undecided]
+    if published.warning is not None:
+        fields["warning"] = published.warning
     return fields
+
+
+async def publish_upload(service: Service, upload: Upload) -> Response:
+    """Publish the documents of a request in one transaction. Raises `Problem`."""
+    await upload.read()
+    documents = [document for item in upload.items for document in item]
+    # Archives and envelopes have no order of their own: an alert goes before its cancellation.
+    order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
+    published = await service.publish_many([documents[at] for at in order]) if documents else []
+    by_position = dict(zip(order, published, strict=True))
+    results = (_result(by_position[at]) for at in range(len(documents)))
+    responses = [_summary([next(results) for _ in item]) for item in upload.items]
+    for response, member in zip(responses, upload.members, strict=False):
+        response["member"] = member
+    if upload.is_lines or upload.members:
+        return Response(to_json(responses), media_type="application/json")
+    (response,) = responses
+    if "status" not in response:
+        return Response(to_json(response), media_type="application/json")
+    del response["document_id"]
+    return Response(to_json(response), response["status"], media_type="application/problem+json")
+
+
+def _result(published: Published) -> dict[str, Any]:
+    try:
+        return fields_of(published)
+    except Problem as problem:
+        return {**problem.fields(), "document_id": published.document_id.encode("utf-8", "replace").decode()}
+
+
+def _summary(results: list[dict[str, Any]]) -> dict[str, Any]:
+    """One object for an envelope: its first refusal, or else its first document, with all results in `documents`."""
+    if len(results) == 1:
+        return results[0]
+    return {**next((each for each in results if "status" in each), results[0]), "documents": results}
 
 
 def router(service: Service) -> APIRouter:
@@ -56,6 +90,7 @@ def router(service: Service) -> APIRouter:
     routes = APIRouter(prefix="/v1", tags=["documents"])
     xml = {"application/xml": {"schema": {"type": "string"}}}
     lines = {"application/x-ndjson": {"schema": {"type": "string"}}}
+    packed = {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
 
     @routes.put(
         "/streams/{stream}/documents/{document_id:path}",
@@ -69,43 +104,26 @@ def router(service: Service) -> APIRouter:
         request: Request,
         timestamp: Timestamp = None,
     ) -> Response:
-        """Publish a document.
+        """Publish a document, which may be compressed.
 
-        The answer comes when the document and its notifications are on the disk. The same bytes again are a duplicate,
-        and change nothing; other bytes under the same id are refused, and so is what is no XML.
+        The response comes once the document and its notifications are committed. The same bytes again are a duplicate
+        and change nothing. Other bytes under the same id get 409, and malformed XML gets 422.
         """
-        document = Document(document_id, await request.body(), _name(stream), timestamp)
-        return Response(to_json(fields_of(await service.publish(document))), media_type="application/json")
+        return await publish_upload(service, Upload(service, request, _name(stream), document_id, timestamp))
 
     @routes.post(
         "/streams/{stream}/documents",
         response_model=PublishedState | list[dict[str, Any]],
         responses=documented(409, 429, 507),
-        openapi_extra={"requestBody": {"required": True, "content": {**xml, **lines}}},
+        openapi_extra={"requestBody": {"required": True, "content": {**xml, **lines, **packed}}},
     )
     async def publish_without_id(stream: Stream, request: Request, timestamp: Timestamp = None) -> Response:
-        """Publish a document whose id stands in it, where the stream's profile says; otherwise a hash becomes its id.
+        """Publish a document under the id that the stream's profile finds in it, or else under its hash.
 
-        Or publish many: JSON lines with `payload`, and optionally `document_id` and `timestamp`, of the type
-        `application/x-ndjson`. The answer then is a list, in which documents that were refused are problems.
+        Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
+        `document_id` and `timestamp`. The response is then a list, with a result or a problem for each member or line.
         """
-        body = await request.body()
-        stream = _name(stream)
-        kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-        if kind not in _LINES:
-            # Reading a large document takes a while.
-            name = await run_in_threadpool(_id_of, service, stream, body)
-            document = Document(name, body, stream, timestamp)
-            return Response(to_json(fields_of(await service.publish(document))), media_type="application/json")
-        documents = await run_in_threadpool(lambda: list(_read_lines(service, stream, body)))
-        answers = []
-        for published in await service.publish_many(documents) if documents else []:
-            try:
-                answers.append(fields_of(published))
-            except Problem as problem:
-                name = published.document_id.encode("utf-8", "replace").decode()
-                answers.append({**problem.fields(), "document_id": name})
-        return Response(to_json(answers), media_type="application/json")
+        return await publish_upload(service, Upload(service, request, _name(stream), None, timestamp))
 
     @routes.get("/documents", response_model=list[DocumentState], responses=documented())
     def documents(
@@ -151,13 +169,19 @@ def router(service: Service) -> APIRouter:
         """The newest dead letters first."""
         return service.dead_letters(kind=kind, before=before, limit=limit)
 
-    @routes.post("/dead-letters/{number}", response_model=PublishedState, responses=documented(404, 409, 429, 507))
+    @routes.post(
+        "/dead-letters/{number}",
+        response_model=PublishedState,
+        response_model_exclude_unset=True,
+        responses=documented(404, 409, 429, 507),
+    )
     async def replay(number: Number) -> Any:
         """Publish the document of a dead letter again; if it is accepted, the dead letter is gone."""
         published = await service.replay(number)
         if published is None:
             raise Problem(404, "unknown_dead_letter", f"there is no dead letter {number} that holds a document")
-        return fields_of(published)
+        fields = fields_of(published)
+        return {**fields, "undecided": [{"source": None, **each} for each in fields.get("undecided", ())]}
 
     return routes
 
@@ -166,35 +190,3 @@ def _name(stream: str) -> str:
     if not is_unicode(stream):
         raise Problem(422, "invalid_field", "the stream is not UTF-8")
     return stream
-
-
-def _id_of(service: Service, stream: str, payload: bytes | str) -> str:
-    """The id that a document says, or a hash of it: the same bytes are the same document."""
-    profile = service.population.profile(stream)
-    if profile is not None:
-        try:
-            said = profile.facts(payload).document_id
-        except DocumentError:
-            said = None
-        if said:
-            return said
-    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
-    return hashlib.blake2b(data, digest_size=16).hexdigest()
-
-
-def _read_lines(service: Service, stream: str, body: bytes) -> Any:
-    """The documents of JSON lines."""
-    for number, line in enumerate(body.split(b"\n"), 1):
-        if not line.strip():
-            continue
-        try:
-            fields = json.loads(line)
-            payload = fields.pop("payload")
-            name = fields.pop("document_id", None) or _id_of(service, stream, payload)
-            moment = fields.pop("timestamp", None)
-            if fields:
-                raise ValueError(f"unknown field {next(iter(fields))!r}")
-            yield Document(name, payload, stream, None if moment is None else datetime.fromisoformat(moment))
-        except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
-            reason = "`payload` is missing" if isinstance(error, KeyError) else str(error)
-            raise Problem(422, "invalid_line", f"line {number}: {reason}", line=number) from None

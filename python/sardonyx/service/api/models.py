@@ -139,6 +139,10 @@ class PublishedState(Model):
     subscriptions: list[str] = Field(description="The first 100 of these.")
     duplicate: bool = Field(description="Whether it was there already; then nothing happened again.")
     undecided: list[Refusal] = Field(default=[], description="Subscriptions that could not be evaluated on it.")
+    warning: str | None = Field(default=None, description="Present if the stream's profile does not recognise it.")
+    documents: list[dict[str, Any]] = Field(
+        default=[], description="Present for an envelope of several documents: the result for each."
+    )
 
 
 class DocumentState(Model):

@@ -8,13 +8,11 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from pydantic_core import to_json
 from starlette.requests import Request
-from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from sardonyx.model import Document
-from sardonyx.service.api.documents import fields_of
+from sardonyx.service.api.documents import publish_upload
+from sardonyx.service.api.uploads import Upload
 from sardonyx.service.problems import problem_of
 
 if TYPE_CHECKING:
@@ -41,8 +39,8 @@ class Shortcut:
             await self._app(scope, receive, send)
             return
         try:
-            document = Document(found[2], await Request(scope, receive).body(), found[1])
-            answer = Response(to_json(fields_of(await self._service.publish(document))), media_type="application/json")
+            upload = Upload(self._service, Request(scope, receive), found[1], found[2], None)
+            answer = await publish_upload(self._service, upload)
         except Exception as error:  # noqa: BLE001  the answer says it
             answer = problem_of(error).response()
         await answer(scope, receive, send)

@@ -9,11 +9,12 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from sardonyx.errors import UnknownSubscriptionError
-from sardonyx.inputs.envelopes import Envelope
+from sardonyx.inputs.envelopes import Envelope, root_name
 from sardonyx.model import Document, Subscription
 from sardonyx.service.formats.identity import Incoming, facts_of, fingerprint
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
+from sardonyx.settings import Limits
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.queries import Queries
@@ -43,7 +44,7 @@ class Intake:
         self.unrecognised: dict[str | None, Unrecognised] = {}
         """By stream, since the service started."""
 
-    def documents(self, stream: str, payload: bytes | str, name: str) -> list[Document]:
+    def documents(self, stream: str, payload: bytes | str, name: str, limits: Limits | None = None) -> list[Document]:
         """The contents of an envelope, or else the payload itself, with the ids and times that they state.
 
         `name` is the fallback id. Raises `DocumentError` if the stream's profile cannot read the payload.
@@ -51,7 +52,7 @@ class Intake:
         profile = self._population.profile(stream)
         if profile is None:
             return [Document(name, payload, stream)]
-        contents = profile.unwrap(payload, self._settings.broker.limits) if self._envelopes(stream) else []
+        contents = profile.unwrap(payload, limits or self._settings.broker.limits) if self._envelopes(stream) else []
         if not contents:
             facts = profile.facts(payload)
             stated = facts.document_id
@@ -67,6 +68,11 @@ class Intake:
                 Incoming(own, content, stream, facts.timestamp, facts, bool(stated), matches, was_wrapped=True)
             )
         return documents
+
+    def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
+        """Whether the first element has the name of one of the stream's envelopes; nothing is parsed."""
+        roots = [each.root for each in self._envelopes(stream)]
+        return bool(roots) and root_name(payload) in roots
 
     def again(self, document: Document) -> Document:
         """The document of a dead letter, whose id may be lengthened if it is the one that it states."""

@@ -1,0 +1,64 @@
+"""Documents as JSON lines."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from datetime import datetime
+from itertools import islice
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+
+from sardonyx.model import Document
+from sardonyx.service.problems import Problem
+
+__all__ = ["MEDIA_TYPES", "count_lines", "read_lines"]
+
+MEDIA_TYPES = ("application/x-ndjson", "application/jsonl", "application/json-lines")
+
+_LINE = re.compile(rb"\S[^\n]*")
+_LONG_BYTES = 1024 * 1024
+_FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
+_FIELDS = TypeAdapter(dict[str, bytes | None])
+
+
+def count_lines(body: bytes, limit: int) -> int:
+    """The number of non-blank lines; counting stops beyond `limit`."""
+    return sum(1 for _ in islice(_LINE.finditer(body), limit + 1))
+
+
+def read_lines(body: bytes, document_bytes: int) -> Iterator[Document]:
+    """A document for each non-blank line, with an empty id if it has none. Raises `Problem`."""
+    for line in _LINE.finditer(body):
+        try:
+            is_long = line.end() - line.start() > _LONG_BYTES
+            fields = _long_line(line[0], document_bytes) if is_long else json.loads(line[0])
+            payload, name = fields.pop("payload"), fields.pop("document_id", None)
+            moment = fields.pop("timestamp", None)
+            if fields:
+                raise ValueError(f"unknown field {next(iter(fields))[:100]!r}")
+            if payload is None and not name:
+                raise KeyError
+            yield Document(name or "", payload, None, None if moment is None else datetime.fromisoformat(moment))
+        except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
+            reason = "`payload` is missing" if isinstance(error, KeyError) else str(error)
+            number = body.count(b"\n", 0, line.start()) + 1
+            raise Problem(422, "invalid_line", f"line {number}: {reason}", line=number) from None
+
+
+def _long_line(line: bytes, document_bytes: int) -> dict[str, Any]:
+    """Parse without building what will be refused: arrays take 24 times their text, a `str` up to 4 times."""
+    if not _FLAT.fullmatch(line):
+        raise ValueError("it must be a JSON object with the strings `payload`, `document_id` and `timestamp`")
+    try:
+        fields = _FIELDS.validate_json(line.removeprefix(b"\xef\xbb\xbf"))
+    except ValidationError as error:
+        raise ValueError(error.errors(include_input=False)[0]["msg"]) from None
+    if any(len(value or b"") > _LONG_BYTES for name, value in fields.items() if name != "payload"):
+        raise ValueError("only `payload` may be so long")
+    return {
+        name: value if value is None or len(value) > document_bytes else value.decode()
+        for name, value in fields.items()
+    }

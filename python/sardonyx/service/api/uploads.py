@@ -1,0 +1,175 @@
+"""From the body of a publish request to its documents: unpack, decode, take out of envelopes. Nothing is repaired."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import datetime
+from functools import cached_property
+from io import BytesIO
+
+from starlette.requests import Request
+
+from sardonyx.errors import DocumentError, LimitError
+from sardonyx.inputs.charsets import apply_charset
+from sardonyx.inputs.containers import HEAD_BYTES, container_format
+from sardonyx.inputs.documents import FileReader
+from sardonyx.model import Document
+from sardonyx.service.access.validation import media_type
+from sardonyx.service.api import lines
+from sardonyx.service.formats.identity import Incoming
+from sardonyx.service.problems import Problem
+from sardonyx.service.service import Service
+from sardonyx.settings import Limits
+from sardonyx.store.documents import as_bytes, is_storable
+from sardonyx.store.history import payload_of
+
+__all__ = ["Upload"]
+
+_INLINE_BYTES = 64 * 1024
+_LARGE_BYTES = 1024 * 1024
+_LARGE_UPLOADS = ThreadPoolExecutor(1, "sardonyx-uploads")
+"""Unpacking and parsing take several times the size of a body, so large ones take turns."""
+_DOCUMENT_OVERHEAD_BYTES = 2048
+_LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
+
+
+class Upload:
+    """The documents of one request."""
+
+    def __init__(
+        self, service: Service, request: Request, stream: str, document_id: str | None, timestamp: datetime | None
+    ) -> None:
+        """`document_id` is that of a PUT."""
+        self._service = service
+        self._request = request
+        self._stream = stream
+        self._document_id = document_id
+        self._timestamp = timestamp
+        self.is_lines = document_id is None and media_type(request) in lines.MEDIA_TYPES
+        self._unpacked_bytes = 0
+        self.items: list[list[Document]] = []
+        """The documents of the body, or of each line or archive member. Only an envelope has several."""
+        self.members: list[str] = []
+        """The path of each item in its archive."""
+
+    async def read(self) -> None:
+        """Receive the body and fill `items`. Raises `Problem` if it exceeds a limit or cannot be unpacked."""
+        with BytesIO() as buffer:  # `request.body()` would hold the body twice
+            async for chunk in self._request.stream():
+                buffer.write(chunk)
+            body = buffer.getvalue()
+        is_packed = container_format(body[:HEAD_BYTES]) is not None
+        is_small_put = self._document_id is not None and len(body) <= _INLINE_BYTES and not is_packed
+        if is_small_put and not self._service.intake.may_be_envelope(self._stream, body):
+            self._split(body, is_packed)
+        else:
+            executor = _LARGE_UPLOADS if is_packed or len(body) > _LARGE_BYTES else None
+            await asyncio.get_running_loop().run_in_executor(executor, self._split, body, is_packed)
+
+    def _split(self, body: bytes, is_packed: bool) -> None:
+        count = 0
+        for payload in self._unpacked(body) if is_packed else [body]:
+            for document in self._lines(payload) if self.is_lines else [self._decoded(payload)]:
+                found = self._contents(document)
+                count += len(found)
+                self._check_count(count)
+                if count > 1:
+                    self._request.state.memory.add(len(found) * _DOCUMENT_OVERHEAD_BYTES)
+                self.items.append(found)
+
+    def _check_count(self, count: int) -> None:
+        limit = self._service.settings.limits.request_documents
+        if count > limit:
+            detail = f"the request has more than {limit:,} documents; split it, or raise limits.request_documents"
+            raise Problem(413, "too_many_documents", detail)
+
+    @cached_property
+    def _limits(self) -> Limits:
+        """The limits of unpacking, lowered to those of a request."""
+        settings, size = self._service.settings, self._request.state.body_limit.size
+        limits = settings.broker.limits
+        changes = {
+            # With room for what is not kept: tar headers, padding, and members that are not XML.
+            "unpacked_bytes": min(limits.unpacked_bytes, 4 * size + _LARGE_BYTES),
+            "archive_members": min(limits.archive_members, settings.limits.request_documents),
+            "document_bytes": size if self.is_lines else limits.document_bytes,
+        }
+        return limits.model_copy(update=changes)
+
+    def _unreadable(self, error: DocumentError, place: str) -> Problem:
+        """A reader's error, naming the service's setting that caused it."""
+        message = error.message.partition(", or split it")[0].replace(" limits.", " broker.limits.")
+        for name, setting in _LOWERED_BY.items():
+            if getattr(self._limits, name) < getattr(self._service.settings.broker.limits, name):
+                message = message.replace(f"broker.limits.{name}", setting)
+        return Problem(413 if isinstance(error, LimitError) else 422, error.kind, f"{place}: {message}")
+
+    def _unpacked(self, body: bytes) -> Iterator[bytes]:
+        count = 0
+        for count, item in enumerate(FileReader(limits=self._limits).items(body, "upload"), 1):
+            member = item.member.removeprefix("!/").encode("utf-8", "replace").decode()
+            if isinstance(item.payload, DocumentError):
+                raise self._unreadable(item.payload, member or "the body")
+            if self._document_id is not None and count > 1:
+                raise Problem(422, "invalid_request", "the archive has several documents; POST it, without an id")
+            self._keep(len(item.payload))
+            if member and self._document_id is None and not self.is_lines:
+                self.members.append(member)
+            yield item.payload
+        if not count:
+            raise Problem(422, "invalid_request", "the archive is empty")
+
+    def _lines(self, body: bytes) -> Iterator[Document]:
+        settings = self._service.settings
+        self._check_count(lines.count_lines(body, settings.limits.request_documents))
+        for document in lines.read_lines(body, settings.broker.limits.document_bytes):
+            yield replace(document, stream=self._stream)
+
+    def _decoded(self, payload: bytes) -> Document:
+        if len(payload) <= self._service.settings.broker.limits.document_bytes:
+            payload = apply_charset(payload, self._request.headers.get("content-type"), trust_document=True)
+        return Document(self._document_id or "", payload, self._stream, self._timestamp)
+
+    def _contents(self, document: Document) -> list[Document]:
+        """The documents in an envelope, or the document itself. An id from the publisher outranks those they state."""
+        intake, given, payload = self._service.intake, document.document_id, document.payload or b""
+        name = given or _hash(payload)
+        whole = [document if given else replace(document, document_id=name)]
+        is_envelope = intake.may_be_envelope(self._stream, payload)
+        if (given and not is_envelope) or len(payload) > self._service.settings.broker.limits.document_bytes:
+            return whole
+        if is_envelope and (not is_storable(name) or self._is_stored(name, payload)):
+            return whole
+        try:
+            found = intake.documents(self._stream, payload, name, self._limits if is_envelope else None)
+        except DocumentError as error:
+            if is_envelope and isinstance(error, LimitError):
+                raise self._unreadable(error, "the envelope") from None
+            return whole  # publishing makes it a dead letter
+        for position, each in enumerate(found):
+            if given and isinstance(each, Incoming):
+                own = f"{given}#{position}" if position else given
+                found[position] = replace(each, document_id=own, has_stated_id=False)
+        if is_envelope:  # each part repeats the namespaces that it inherits
+            self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
+        return [replace(each, timestamp=document.timestamp) for each in found]
+
+    def _is_stored(self, name: str, envelope: bytes | str) -> bool:
+        """Whether this is a retry of an envelope that was stored before its stream unwrapped them."""
+        number = self._service.document_number(self._stream, name)
+        return number is not None and payload_of(self._service.store, number) == as_bytes(envelope)
+
+    def _keep(self, size: int) -> None:
+        """Account for bytes that unpacking has added."""
+        self._unpacked_bytes += size
+        self._request.state.body_limit.check(self._unpacked_bytes)
+        self._request.state.memory.add(size)
+
+
+def _hash(payload: bytes | str) -> str:
+    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
+    return hashlib.blake2b(data, digest_size=16).hexdigest()
