@@ -20,7 +20,13 @@ def test_the_service_continues(data, tmp_path):
     if data == "restored":
         restore(settings_of(tmp_path / data), tmp_path / "backup.db")
     found = resume(tmp_path / data, tmp_path / "data" / "key")
-    for name, rows in json.loads((FIXTURE / "expected.json").read_text()).items():
+    expected = json.loads((FIXTURE / "expected.json").read_text())
+    if data == "restored":  # new notifications are numbered after a gap
+        gap = found["notifications"][-1]["number"] - expected["notifications"][-1]["number"]
+        assert gap > 10**9
+        for row in (*found["notifications"], *found["webhooks"]):
+            row["number"] %= gap
+    for name, rows in expected.items():
         for old, new in zip(rows, found[name], strict=True):
             assert old.keys() <= new.keys(), name
             # The others depend on the clock.

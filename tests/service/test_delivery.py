@@ -17,7 +17,7 @@ from sardonyx.service import Service
 from sardonyx.service.delivery import endpoints
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
-from tests.service.conftest import Open, soon
+from tests.service.conftest import Open, listening, soon
 from tests.service.receiver import Behave, Receiver, answers, receiving
 
 
@@ -418,5 +418,34 @@ def test_an_answer_that_is_no_text(opened: Open) -> None:
             await publish(service, 0, 1)
             await soon(lambda: service.attempts("odd"), 20)
             assert (service.attempts("odd")[0].answer or "").endswith("/caf?")
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(("days", "signatures"), [(7, [2, 2, 1]), (0, [1, 1, 1]), (None, [2, 2, 2])])
+def test_a_replaced_secret_expires(opened: Open, days: int | None, signatures: list[int]) -> None:
+    async def run() -> None:
+        clock = SimulatedClock()
+        async with opened(clock, webhooks={"former_secret_days": days}) as service, receiving() as receiver:
+            await subscribed(service, "e", receiver)
+            await endpoints.put(service, "e", receiver.url, secret="whsec_" + 32 * "A")
+            for number in range(3):
+                receiver.taken.clear()
+                await publish(service, number, number + 1)
+                await soon(lambda: receiver.taken)
+                clock.move(timedelta(days=4))
+            assert [len(headers["webhook-signature"].split()) for headers, _ in receiver.requests] == signatures
+
+    asyncio.run(run())
+
+
+def test_resume_and_test_need_no_body_and_ids_have_no_dot(service: Service) -> None:
+    async def run() -> None:
+        async with receiving() as receiver, listening(service) as client:
+            await endpoints.put(service, "a.b", receiver.url)
+            for action in ("pause", "resume", "test"):
+                await (await client.post(f"/v1/endpoints/a.b/{action}", raise_for_status=True)).read()
+            assert service.endpoints()[0].paused_at is None
+            assert "." not in receiver.requests[0][0]["webhook-id"]
 
     asyncio.run(run())

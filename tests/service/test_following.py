@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -15,6 +16,7 @@ from sardonyx import Document, Subscription
 from sardonyx.service import Service
 from sardonyx.service.access import bodies
 from sardonyx.service.operations import server as running
+from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, make
 
 
@@ -117,6 +119,42 @@ def test_a_reader_that_comes_while_the_log_is_read(opened: Open, monkeypatch: py
                 assert [entry.notification.document_id for entry in await found[0]] == ["2"]
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("expires", [False, True])
+def test_streams_end_with_their_key(tmp_path: Path, expires: bool) -> None:
+    async def run() -> None:
+        clock = SimulatedClock()
+        service = make(tmp_path, clock)
+        service.register(Subscription("a", "/a"))
+        headers = {"Authorization": f"Bearer {service.keys.make('reader', ['read'], clock.now() + timedelta(1))}"}
+        async with listening(service) as client:
+            paths = ("/v1/events", "/v1/notifications?follow=true", "/live/events?after=0")
+            streams = [await client.get(path, headers=headers, raise_for_status=True) for path in paths]
+            if expires:
+                clock.move(timedelta(2))
+            else:
+                service.keys.remove(service.keys.all()[-1].number)
+            await publish(service, "afterwards")
+            for stream in streams:
+                assert "afterwards" not in await stream.text()
+
+    asyncio.run(run())
+
+
+def test_conditional_requests_for_a_feed(service, client):
+    service.register(Subscription("a", "/a"))
+    url = f"/v1/feed.atom?subscription_id=a&key={service.keys.make('reader', ['read'], subscription_id='a')}"
+    del client.headers["Authorization"]
+    tag = client.head(url).headers["ETag"]
+    for values, status in (
+        ([f"W/{tag}"], 304),
+        ([f'"x", {tag}'], 304),
+        (['"x"', tag], 304),
+        (["*"], 304),
+        (['"x"'], 200),
+    ):
+        assert client.get(url, headers=[("If-None-Match", value) for value in values]).status_code == status
 
 
 def test_requests_that_are_too_large_or_too_slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

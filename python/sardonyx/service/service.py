@@ -95,9 +95,9 @@ class Service(Queries):
         self.metrics.gauge("sardonyx_event_streams", "Event streams that are open.", lambda: self.open_streams)
         self.metrics.gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", self.free_bytes)
         self.log = Log(self.store)
-        self.delivery = Dispatcher(
-            self.store, self.log, self.clock, self.settings.allowed_networks, self._tell, self.metrics.answered
-        )
+        held_back = "For how long an open PostgreSQL transaction has held notifications back."
+        self.metrics.gauge("sardonyx_log_held_back_seconds", held_back, self.log.held_seconds)
+        self.delivery = Dispatcher(self.store, self.log, self.clock, self.settings, self._tell, self.metrics.answered)
         self.joins = JoinMemory(self.store, self.population.index, self.settings.data / "joins")
         self.joins.restore()
         self._publisher = Publisher(

@@ -20,7 +20,7 @@ from sardonyx.inputs.documents import check_record
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.system.locations import local_path
 
-__all__ = ["RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings"]
+__all__ = ["RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
 
 _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
 
@@ -105,6 +105,23 @@ def _public_url(value: str) -> str:
 _DEFAULT_STREAM = StreamSettings()
 
 
+class WebhookSettings(Settings, frozen=True):
+    """How requests to endpoints are sent."""
+
+    concurrency: int = Field(
+        default=1024,
+        ge=4,
+        description="The most requests in flight. Slow endpoints share half of them. One host gets a quarter for its "
+        "slow endpoints, and a quarter for its others.",
+    )
+    former_secret_days: float | None = Field(
+        default=7,
+        ge=0,
+        le=36_500,
+        description="Days that a replaced secret still signs requests. `null`: until the next rotation.",
+    )
+
+
 class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_by_name=True):
     """How `sardonyx serve` works.
 
@@ -144,6 +161,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         description="Internal networks that endpoints and feeds may be in, such as `10.1.0.0/16`. Public addresses are "
         "always allowed, and all others refused.",
     )
+    webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
     broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
 
     @model_validator(mode="after")

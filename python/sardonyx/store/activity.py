@@ -61,8 +61,8 @@ def activity(queries: Queries, now: datetime | None = None, span: timedelta = ti
 
 
 def _recent(connection: sa.Connection, number: sa.Column[int], moment: sa.Column[datetime], since: datetime) -> int:
-    times = connection.scalars(sa.select(moment).order_by(number.desc()).limit(MANY))
-    return sum(time > since for time in times)
+    newest = sa.select(moment).order_by(number.desc()).limit(MANY).subquery()
+    return connection.execute(sa.select(sa.func.count()).where(newest.c[0] > since)).scalar_one()
 
 
 def batch_sizes(queries: Queries, attempts: Sequence[Attempt]) -> list[int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import time
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -29,7 +30,7 @@ def identity(source: Path) -> str:
         return str(connection.execute("SELECT max(identity) FROM store").fetchone()[0])
 
 
-def copy_store(source: Path, target: Path) -> int:
+def copy_store(source: Path, target: Path, *, skip_numbers: bool = False) -> int:
     """Copy a store, which may be in use, to a new file; returns its size. Raises `SettingsError`."""
     identity(source)
     if target.exists():
@@ -41,6 +42,8 @@ def copy_store(source: Path, target: Path) -> int:
         with _reading(source) as given, closing(sqlite3.connect(aside)) as copy:
             given.backup(copy)
             copy.execute("PRAGMA journal_mode = DELETE")
+            if skip_numbers:
+                _skip_numbers(copy)
             (state,) = copy.execute("PRAGMA quick_check").fetchone()
         if state != "ok":
             raise SettingsError(f"{source} is damaged: {state}")
@@ -51,3 +54,16 @@ def copy_store(source: Path, target: Path) -> int:
     finally:
         aside.unlink(missing_ok=True)
     return target.stat().st_size
+
+
+def _skip_numbers(connection: sqlite3.Connection) -> None:
+    """Continue the log above every number issued since the backup, which clients may hold as cursors.
+
+    A fixed step would repeat when one backup is restored twice. The Unix time in microseconds grows faster than any
+    log, and stays below 2**53, so JavaScript reads it exactly.
+    """
+    with connection:
+        (last,) = connection.execute("SELECT max(seq) FROM sqlite_sequence WHERE name = 'notification'").fetchone()
+        start = max(last or 0, time.time_ns() // 1000)
+        connection.execute("DELETE FROM sqlite_sequence WHERE name = 'notification'")
+        connection.execute("INSERT INTO sqlite_sequence VALUES ('notification', ?)", (start,))

@@ -77,11 +77,13 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
     with store.reading() as connection:
         columns = (_state.counted_up_to, _state.counting_up_to, _state.counted_subscription)
         after, end, counted = connection.execute(sa.select(*columns)).one()
+        first = connection.scalar(sa.select(sa.func.min(_told.number)).where(_told.number > after))
     if end <= after:
-        waiting = up_to - after
-        if waiting <= 0 or (can_wait and _FEW < waiting < _MANY):
+        start = min(first or up_to, up_to) - 1  # a restore leaves a wide gap in the numbers
+        waiting = up_to - start
+        if up_to <= after or (can_wait and _FEW < waiting < _MANY):
             return False
-        end, counted = after + min(waiting, _MANY), 0
+        end, counted = start + min(waiting, _MANY), 0
         with store.writing() as connection:
             connection.execute(sa.update(tables.store).values(counting_up_to=end, counted_subscription=0))
     given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES}

@@ -40,15 +40,19 @@ class Outcomes:
 
 
 def load(store: Store, **wanted: str) -> list[Any]:
-    """The rows of all endpoints, or of those with the given column values."""
+    """The rows of all endpoints, or of those with the given column values, each with `has_backlog`."""
+    log = tables.notification.c
+    backlog = sa.exists().where(log.endpoint == _endpoint.endpoint_id, log.number > _endpoint.cursor)
+    asked = sa.select(tables.endpoint).filter_by(**wanted).add_columns(backlog.label("has_backlog"))
     with store.reading() as connection:
-        return list(connection.execute(sa.select(tables.endpoint).filter_by(**wanted)))
+        return list(connection.execute(asked))
 
 
-def endpoint_names(store: Store) -> list[str]:
-    """The names of all endpoints."""
+def endpoint_names(store: Store, most: int = 100) -> list[str] | None:
+    """The names of all endpoints; None if there are more than `most`."""
     with store.reading() as connection:
-        return list(connection.scalars(sa.select(_endpoint.endpoint_id).order_by(_endpoint.endpoint_id)))
+        names = list(connection.scalars(sa.select(_endpoint.endpoint_id).order_by("endpoint_id").limit(most + 1)))
+    return names if len(names) <= most else None
 
 
 def create(store: Store, endpoint_id: str, **values: Any) -> None:
@@ -63,6 +67,13 @@ def update(store: Store, endpoint_id: str, *, unless_paused: bool = False, **val
     statement = sa.update(tables.endpoint).filter_by(endpoint_id=endpoint_id).values(values)
     with store.writing() as connection:
         connection.execute(statement.filter_by(paused_at=None) if unless_paused else statement)
+
+
+def rewind(store: Store, number: int) -> None:
+    """Move the cursors that are past a number back to it."""
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.endpoint).where(_endpoint.cursor > number).values(cursor=number))
+        connection.execute(sa.update(tables.endpoint).where(_endpoint.tried_up_to > number).values(tried_up_to=None))
 
 
 def delete(store: Store, endpoint_id: str) -> None:

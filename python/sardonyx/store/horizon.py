@@ -10,7 +10,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.store.catalog import Execute
 from sardonyx.store.namespace import Namespace, literal
 
-__all__ = ["Horizon", "check_sequence"]
+__all__ = ["Horizon", "check_sequence", "sequence_sql"]
 
 _COUNTED = 10_000
 """Up to so many new rows are counted to rule out a gap, which spares the server a look at all its locks."""
@@ -35,7 +35,7 @@ def check_sequence(namespace: Namespace, execute: Execute) -> None:
     """Raise `SettingsError` unless all sessions draw numbers in ascending order, as `Horizon` assumes."""
     ((name, cache),) = execute(
         "SELECT format('%s.%I', relnamespace::regnamespace, relname), seqcache FROM pg_sequence "
-        f"JOIN pg_class ON oid = seqrelid WHERE seqrelid = {_sequence(namespace)}"
+        f"JOIN pg_class ON oid = seqrelid WHERE seqrelid = {sequence_sql(namespace)}"
     )
     if cache > 1:
         raise SettingsError(
@@ -44,7 +44,7 @@ def check_sequence(namespace: Namespace, execute: Execute) -> None:
         )
 
 
-def _sequence(namespace: Namespace) -> str:
+def sequence_sql(namespace: Namespace) -> str:
     """SQL for the sequence of the numbers. A table that was rebuilt, to partition it for example, may not own it."""
     table, default = (literal(namespace.qualified(name)) for name in ("notification", "notification_number_seq"))
     return f"coalesce(pg_get_serial_sequence({table}, 'number'), {default})::regclass"
@@ -59,16 +59,21 @@ class Horizon:
 
     def __init__(self, namespace: Namespace, end: int = 0) -> None:
         self._table = namespace.qualified("notification")
-        self._select_writers = _WRITERS.format(table=literal(self._table), sequence=_sequence(namespace))
+        self._select_writers = _WRITERS.format(table=literal(self._table), sequence=sequence_sql(namespace))
         self._advancing = threading.Lock()
         self._end = self._candidate = end
         self._awaited: dict[str, int | None] = {}
-        self._warn_at = 0.0
+        self._warn_at = self._held_since = 0.0
 
     @property
     def is_waiting(self) -> bool:
         """Whether committed notifications are held back by an open transaction."""
         return bool(self._awaited)
+
+    @property
+    def held_seconds(self) -> float:
+        """For how long the awaited transactions have held notifications back."""
+        return time.monotonic() - self._held_since if self._awaited else 0.0
 
     def advance(self, execute: Execute) -> int:
         """The horizon now; does not block. `execute` must be in autocommit mode, for a new snapshot each time."""
@@ -89,6 +94,7 @@ class Horizon:
             f"WHERE number > {self._end} AND number <= {self._end + _COUNTED}"
         )
         if last > self._end + count:
+            self._held_since = time.monotonic()
             self._candidate, self._awaited = last, self._writers(execute)
             self._warn_at = time.monotonic() + _WARN_SECONDS
         if not self._awaited:

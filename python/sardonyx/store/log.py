@@ -8,8 +8,6 @@ from datetime import datetime, timedelta
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.catalog import executor
-from sardonyx.store.horizon import Horizon
 from sardonyx.store.queries import as_notification
 from sardonyx.store.records import StoredNotification
 
@@ -30,7 +28,7 @@ def read(store: Store, after: int, up_to: int, limit: int, key: Filter) -> tuple
 
 
 def read_any(store: Store, after: int, up_to: int, limit: int, keys: Collection[Filter]) -> _Page:
-    """The next notifications that pass one of the filters, and perhaps others."""
+    """The next notifications that have an endpoint or pass one of the filters, and perhaps others."""
     names = [key[1] for key in keys if key is not None and key[0] == "subscription_id"]
     wanted = sa.or_(_notification.endpoint.is_not(None), _notification.subscription_id.in_(names))
     return _select(store, after, up_to, limit, sa.true() if None in keys or len(names) > _MANY_FOLLOWED else wanted)
@@ -47,14 +45,6 @@ def _select(store: Store, after: int, up_to: int, limit: int, wanted: sa.ColumnE
         found = connection.execute(texts.where(_document.number.in_(numbers))).all() if numbers else []
     documents = {number: (stream or None, payload) for number, stream, payload in found}
     return [as_notification(row, *documents.get(row.document, (None, None))) for row in rows]
-
-
-def safe_end(store: Store, horizon: Horizon) -> int:
-    """The number up to which no notification can appear any more. SQLite, with its single writer, needs no horizon."""
-    if store.engine.dialect.name == "sqlite":
-        return number_before(store, None)
-    with store.engine.connect().execution_options(isolation_level="AUTOCOMMIT") as connection:
-        return horizon.advance(executor(connection))
 
 
 def number_before(store: Store, since: datetime | None) -> int:

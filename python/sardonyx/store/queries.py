@@ -14,6 +14,7 @@ from sardonyx.store import Store, search, tables
 from sardonyx.store.records import (
     Attempt,
     Cause,
+    DeliveryTotals,
     EndpointState,
     SourceState,
     StoredDocument,
@@ -47,6 +48,15 @@ _DOCUMENT = (
     .scalar_subquery()
     .label("notifications"),
 )
+_BACKLOG = (
+    sa.select(_notification.number)
+    .where(_notification.endpoint == _endpoint.endpoint_id, _notification.number > _endpoint.cursor)
+    .correlate(tables.endpoint)
+    .order_by(_notification.number)  # or PostgreSQL may scan the table, expecting to reach the limit soon
+    .limit(MANY)
+)
+_WAITING = sa.select(sa.func.count()).select_from(_BACKLOG.subquery()).label("waiting")
+_IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(None)
 
 
 class Queries:
@@ -167,7 +177,7 @@ class Queries:
                 ]
             cursors = sa.select(_endpoint.endpoint_id, _endpoint.cursor).where(_endpoint.endpoint_id.in_(places))
             arrived = {row.endpoint_id: row.cursor for row in connection.execute(cursors)}
-            faults = sa.select(tables.dead_letter).where(_letter.document == number).order_by(_letter.number).limit(100)
+            faults = sa.select(*_LETTER).where(_letter.document == number).order_by(_letter.number).limit(100)
             letters = tuple(_as_letter(row) for row in connection.execute(faults))
         attempts.sort(key=lambda attempt: attempt.attempted_at)
         return Story(document, tuple(told), tuple(attempts), arrived, letters)
@@ -197,22 +207,41 @@ class Queries:
         with self.store.reading() as connection:
             return [as_notification(row, row.stream or None) for row in connection.execute(asked)]
 
-    def endpoints(self) -> list[EndpointState]:
-        """All endpoints, by name."""
+    def endpoints(
+        self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
+    ) -> list[EndpointState]:
+        """Endpoints whose name or URL contains a text, by name, after the name `after`; by default all.
+
+        `only_unhealthy` selects those that are failing or paused.
+        """
+        asked = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id > after)
+        if search_for:
+            columns = (_endpoint.endpoint_id, _endpoint.url)
+            asked = asked.where(sa.or_(*(column.icontains(search_for, autoescape=True) for column in columns)))
+        if only_unhealthy:
+            asked = asked.where(_IS_FAILING | _IS_PAUSED)
         with self.store.reading() as connection:
-            rows = connection.execute(sa.select(tables.endpoint).order_by(_endpoint.endpoint_id)).all()
-            return [_as_endpoint(row, _waiting(connection, row.endpoint_id, row.cursor)) for row in rows]
+            return [_as_endpoint(row) for row in connection.execute(asked.order_by(_endpoint.endpoint_id).limit(limit))]
 
     def endpoint(self, endpoint_id: str) -> EndpointState | None:
         """The endpoint of this name, if there is one."""
-        asked = sa.select(tables.endpoint).where(_endpoint.endpoint_id == endpoint_id)
+        asked = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id == endpoint_id)
         with self.store.reading() as connection:
             row = connection.execute(asked).one_or_none()
-            return None if row is None else _as_endpoint(row, _waiting(connection, endpoint_id, row.cursor))
+        return None if row is None else _as_endpoint(row)
 
-    def attempts(self, endpoint_id: str, limit: int = 50) -> list[Attempt]:
-        """The last requests to an endpoint, the newest first."""
+    def delivery_totals(self) -> DeliveryTotals:
+        """The backlog and health of all endpoints, read with one statement."""
+        counts = (sa.func.count().filter(each) for each in (_IS_FAILING, _IS_PAUSED, _IS_FAILING | _IS_PAUSED))
+        asked = sa.select(sa.func.sum(_WAITING), *counts).select_from(tables.endpoint)
+        with self.store.reading() as connection:
+            return DeliveryTotals(*(int(value or 0) for value in connection.execute(asked).one()))
+
+    def attempts(self, endpoint_id: str, limit: int = 50, *, before: int | None = None) -> list[Attempt]:
+        """The last requests to an endpoint, the newest first; `before` a number for the next page."""
         asked = sa.select(tables.attempt).where(_attempt.endpoint == endpoint_id).order_by(_attempt.number.desc())
+        if before is not None:
+            asked = asked.where(_attempt.number < before)
         with self.store.reading() as connection:
             return [_as_attempt(row) for row in connection.execute(asked.limit(limit))]
 
@@ -278,11 +307,6 @@ _LETTER = (
 )
 
 
-def _waiting(connection: sa.Connection, endpoint_id: str, cursor: int) -> int:
-    some = sa.select(_notification.number).where(_notification.endpoint == endpoint_id, _notification.number > cursor)
-    return int(connection.scalar(sa.select(sa.func.count()).select_from(some.limit(MANY).subquery())) or 0)
-
-
 def _as_subscription(row: Any) -> StoredSubscription:
     namespaces = None if row.namespaces is None else json.loads(row.namespaces)
     subscription = Subscription(
@@ -337,35 +361,14 @@ def as_notification(row: Any, stream: str | None, payload: bytes | None = None) 
 
 
 def _as_attempt(row: Any) -> Attempt:
-    return Attempt(
-        row.endpoint,
-        row.first_notification,
-        row.last_notification,
-        row.attempted_at,
-        row.duration_ms,
-        row.status,
-        row.answer,
-    )
+    return Attempt(*(getattr(row, name) for name in Attempt.__dataclass_fields__))
 
 
-def _as_endpoint(row: Any, waiting: int) -> EndpointState:
-    return EndpointState(
-        row.endpoint_id,
-        row.url,
-        row.secret,
-        row.owner,
-        row.cursor,
-        waiting,
-        row.attempts,
-        row.failing_since,
-        row.due_at,
-        row.paused_at,
-        row.paused_reason,
-    )
+def _as_endpoint(row: Any) -> EndpointState:
+    return EndpointState(*(getattr(row, name) for name in EndpointState.__dataclass_fields__))
 
 
 def _as_letter(row: Any) -> StoredLetter:
-    has_payload = row.has_payload if "has_payload" in row._fields else row.payload is not None
     return StoredLetter(
         row.number,
         row.kind,
@@ -377,5 +380,5 @@ def _as_letter(row: Any) -> StoredLetter:
         row.line,
         row.column,
         row.refused_at,
-        bool(has_payload),
+        bool(row.has_payload),
     )

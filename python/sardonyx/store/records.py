@@ -12,6 +12,7 @@ __all__ = [
     "Attempt",
     "Backtest",
     "Cause",
+    "DeliveryTotals",
     "EndpointState",
     "Published",
     "Registered",
@@ -140,6 +141,8 @@ class Attempt:
     """The HTTP status; None if there was no answer."""
     answer: str | None
     """The start of the answer, or why there was none."""
+    number: int | None = None
+    """Its number in the store, the cursor for the next page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +213,20 @@ class EndpointState:
     """When delivery was paused."""
     paused_reason: str | None
     """Why."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryTotals:
+    """Sums over all endpoints."""
+
+    waiting: int
+    """Undelivered notifications, counted up to 10,000 for each endpoint."""
+    failing: int
+    """Endpoints whose last request failed."""
+    paused: int
+    """Endpoints that are paused."""
+    unhealthy: int
+    """Endpoints that are failing, paused or both."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -302,11 +302,13 @@ endpoint = Table(
     Column("paused_reason", Text),
     Column("gap_up_to", NUMBER),
     Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
+    Column("former_secret_expires_at", MOMENT),
 )
 """Where the service delivers notifications: those up to the number `cursor` have arrived.
 
 After a failure the same notifications are sent again, up to `tried_up_to`, at `due_at`. `owner` is another endpoint,
 which is told when this one is paused. Notifications up to `gap_up_to` were deleted before they could be delivered.
+Requests are also signed with `former_secret` until `former_secret_expires_at`; null: until the next rotation.
 """
 
 attempt = Table(

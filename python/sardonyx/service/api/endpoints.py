@@ -1,17 +1,18 @@
-"""Endpoints and keys over HTTP."""
+"""Endpoints over HTTP."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Path
+from fastapi import APIRouter, Path, Query
 from fastapi.concurrency import run_in_threadpool
 
 from sardonyx.service.api.models import (
     AttemptState,
     EndpointFields,
     EndpointState,
+    Number,
     Place,
     RemovedState,
 )
@@ -25,7 +26,7 @@ Name = Annotated[str, Path(pattern=r"^[A-Za-z0-9._-]+$", max_length=100, descrip
 
 
 def router(service: Service) -> APIRouter:
-    """The routes of endpoints and keys."""
+    """The routes of endpoints."""
     routes = APIRouter(prefix="/v1")
     tags: Any = ["endpoints"]
 
@@ -39,9 +40,15 @@ def router(service: Service) -> APIRouter:
         await run_in_threadpool(known, endpoint_id)
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
-    def read_all() -> Any:
-        """All endpoints."""
-        return [replace(each, secret=None) for each in service.endpoints()]
+    def read_all(
+        search: Annotated[str, Query(description="A text that the name or the URL contains.", max_length=500)] = "",
+        unhealthy: Annotated[bool, Query(description="Only endpoints that are failing or paused.")] = False,
+        after: Annotated[str, Query(description="The last name of the previous page.")] = "",
+        limit: Annotated[int | None, Query(ge=1, le=1000, description="The page size. By default all.")] = None,
+    ) -> Any:
+        """Endpoints by name, without their secrets."""
+        found = service.endpoints(search, after=after, limit=limit, only_unhealthy=unhealthy)
+        return [replace(each, secret=None) for each in found]
 
     @routes.get("/endpoints/{endpoint_id}", response_model=EndpointState, responses=documented(404), tags=tags)
     def read(endpoint_id: Name) -> Any:
@@ -52,7 +59,8 @@ def router(service: Service) -> APIRouter:
     async def put(endpoint_id: Name, fields: EndpointFields) -> Any:
         """Make an endpoint, which gets notifications from now on, or change one.
 
-        Requests are signed as https://www.standardwebhooks.com says; after the secret changed, with the former one too.
+        Requests are signed as https://www.standardwebhooks.com says.
+        A replaced secret signs for 7 more days by default.
         """
         is_new = await run_in_threadpool(service.endpoint, endpoint_id) is None
         made = await endpoints.put(service, endpoint_id, fields.url, secret=fields.secret, owner=fields.owner)
@@ -89,18 +97,23 @@ def router(service: Service) -> APIRouter:
         return replace(await endpoints.pause(service, endpoint_id), secret=None)
 
     @routes.post("/endpoints/{endpoint_id}/resume", response_model=EndpointState, responses=documented(404), tags=tags)
-    async def resume(endpoint_id: Name, place: Place) -> Any:
+    async def resume(endpoint_id: Name, place: Place | None = None) -> Any:
         """End a pause, and go on where delivery stopped, or from any other place: what arrived is delivered again."""
         await require(endpoint_id)
+        place = place or Place()
         state = await endpoints.resume(service, endpoint_id, after=place.after, since=place.since, newest=place.newest)
         return replace(state, secret=None)
 
     @routes.get(
         "/endpoints/{endpoint_id}/attempts", response_model=list[AttemptState], responses=documented(404), tags=tags
     )
-    def attempts(endpoint_id: Name) -> Any:
-        """The last 50 requests to an endpoint, the newest first."""
+    def attempts(
+        endpoint_id: Name,
+        before: Annotated[Number | None, Query(description="The last number of the previous page.")] = None,
+        limit: Annotated[int, Query(ge=1, le=1000)] = 50,
+    ) -> Any:
+        """The requests to an endpoint, the newest first."""
         known(endpoint_id)
-        return service.attempts(endpoint_id)
+        return service.attempts(endpoint_id, limit, before=before)
 
     return routes

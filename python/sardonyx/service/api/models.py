@@ -179,6 +179,7 @@ class AttemptState(Model):
     """A request to an endpoint."""
 
     endpoint: str = Field(description="The endpoint.")
+    number: Number | None = Field(default=None, description="The cursor for the next page; null for a test.")
     first_notification: Number = Field(description="The number of the first notification that it brought.")
     last_notification: Number = Field(description="The number of the last one.")
     attempted_at: datetime = Field(description="When it was sent.")

@@ -39,6 +39,7 @@ def router(service: Service) -> APIRouter:
         responses={**documented(429), 200: {"content": {"application/x-ndjson": text}, "description": "Notifications"}},
     )
     async def read(
+        request: Request,
         subscription_id: Subscription = None,
         after: After = 0,
         limit: Annotated[int, Query(ge=1, le=1000)] = 100,
@@ -51,7 +52,7 @@ def router(service: Service) -> APIRouter:
         """
         after, gap, deleted = await _start(service, after)
         if follow:
-            return await _streaming(service, subscription_id, after, gap, deleted, _LINES)
+            return await _streaming(service, request, subscription_id, after, gap, deleted, _LINES)
         key = None if subscription_id is None else ("subscription_id", subscription_id)
         # Behind the end of the log others may still be writing smaller numbers.
         found, now_deleted = await service.log.read(after, limit, key)
@@ -66,6 +67,7 @@ def router(service: Service) -> APIRouter:
         responses={**documented(429), 200: {"content": {"text/event-stream": text}, "description": "Events"}},
     )
     async def events(
+        request: Request,
         subscription_id: Subscription = None,
         after: Annotated[
             Number | None, Query(description="Begin behind this number; without it with what comes.")
@@ -80,7 +82,9 @@ def router(service: Service) -> APIRouter:
         if last_event_id is not None and last_event_id.isdecimal() and len(last_event_id) < 19:
             after = int(last_event_id)
         after, gap, deleted = await _start(service, after)
-        return await _streaming(service, subscription_id, after, gap, deleted, _EVENTS)
+        if last_event_id == "0" and deleted:  # it connected while the log was empty
+            gap = deleted
+        return await _streaming(service, request, subscription_id, after, gap, deleted, _EVENTS)
 
     @routes.get(
         "/feed.atom",
@@ -97,14 +101,15 @@ def router(service: Service) -> APIRouter:
         key: Annotated[  # noqa: ARG001  the gate has read it
             str | None, Query(description="A key, for readers that send none.")
         ] = None,
-        if_none_match: Annotated[str | None, Header()] = None,
+        if_none_match: Annotated[list[str] | None, Header()] = None,
     ) -> Response:
         """The newest 50 notifications of a subscription, for any feed reader."""
         if service.subscription(subscription_id) is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
         found = service.notifications(subscription_id=subscription_id, limit=50, newest=True)
         tag = f'"{found[0].number if found else 0}"'
-        if if_none_match == tag:
+        # Weak comparison (RFC 9110, section 13.1.2): proxies that compress add "W/".
+        if {tag, "*"} & {each.strip().removeprefix("W/") for each in ",".join(if_none_match or ()).split(",")}:
             return Response(status_code=304, headers={"ETag": tag})
         body = feed.atom(service, subscription_id, found, str(request.base_url).rstrip("/"))
         return Response(body, media_type="application/atom+xml", headers={"ETag": tag})
@@ -122,9 +127,9 @@ async def _start(service: Service, after: int | None) -> tuple[int, int | None, 
     end = service.log.end
     deleted, last = await asyncio.to_thread(service.ends)
     if after is None:
-        return end, None, deleted
+        return max(end, service.log.last_at_start, deleted), None, deleted
     if after > max(last, service.log.end):
-        # The store was restored from a backup, and gives these numbers again. Nobody knows what the reader has.
+        # The store was restored from a backup. Nobody knows what the reader has.
         return 0, deleted, deleted
     return after, deleted if 0 < after < deleted else None, deleted
 
@@ -141,15 +146,18 @@ class _Form(NamedTuple):
     """How an endless answer is written."""
 
     kind: str
-    start: bytes
+    start: Callable[[int], bytes]
     quiet: bytes
     write: Callable[[Sequence[Entry]], bytes]
     write_gap: Callable[[int], bytes]
 
 
-_LINES = _Form("application/x-ndjson", b"", b"\n", _as_lines, lambda gap: to_json({"gap": {"up_to": gap}}) + b"\n")
+_LINES = _Form(
+    "application/x-ndjson", lambda _: b"", b"\n", _as_lines, lambda gap: to_json({"gap": {"up_to": gap}}) + b"\n"
+)
+# The first id gives a browser a cursor to reconnect with before any notification has arrived.
 _EVENTS = _Form(
-    "text/event-stream", b"retry: 1000\n\n", b":\n\n", _as_events,
+    "text/event-stream", lambda after: b"retry: 1000\nid: %d\n\n" % after, b":\n\n", _as_events,
     lambda gap: b"event: gap\ndata: " + to_json({"up_to": gap}) + b"\n\n",
 )  # fmt: skip
 
@@ -160,13 +168,19 @@ def _most_streams() -> int:
 
 
 async def _streaming(
-    service: Service, subscription_id: str | None, after: int, gap: int | None, deleted: int, form: _Form
+    service: Service,
+    request: Request,
+    subscription_id: str | None,
+    after: int,
+    gap: int | None,
+    deleted: int,
+    form: _Form,
 ) -> Response:
     """A response that goes on as long as somebody reads it."""
     if service.open_streams >= _most_streams():
         raise Problem(429, "too_many_streams", f"{service.open_streams:,} streams are open", {"Retry-After": "60"})
     headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-    parts = _follow(service, subscription_id, after, gap, deleted, form)
+    parts = _follow(service, request, subscription_id, after, gap, deleted, form)
     return _Stream(service, parts, media_type=form.kind, headers=headers)
 
 
@@ -186,20 +200,26 @@ class _Stream(StreamingResponse):
 
 
 async def _follow(
-    service: Service, subscription_id: str | None, after: int, gap: int | None, deleted: int, form: _Form
+    service: Service,
+    request: Request,
+    subscription_id: str | None,
+    after: int,
+    gap: int | None,
+    deleted: int,
+    form: _Form,
 ) -> AsyncGenerator[bytes, None]:
     # Not before: if the client is gone already, this never begins, and nothing would end it.
     follower = service.log.follow(subscription_id=subscription_id, after=after, deleted=deleted)
     try:
-        yield form.start if gap is None else form.start + form.write_gap(gap)
-        while True:
+        yield form.start(after) + (b"" if gap is None else form.write_gap(gap))
+        while request.state.is_authorized():
             try:
                 async with asyncio.timeout(_QUIET_SECONDS):
                     entries = await follower.take()
             except TimeoutError:
                 yield form.quiet
                 continue
-            if not entries:
+            if not entries or not request.state.is_authorized():
                 return
             if follower.gap is not None:
                 # Old ones were deleted before a slow reader came to them.

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from datetime import UTC, datetime
-from typing import Annotated
+from typing import Annotated, Any
 
-from fastapi import APIRouter, Form, HTTPException, Request
+from fastapi import APIRouter, Form, HTTPException, Query, Request
 from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
@@ -42,12 +42,17 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
 def _add_endpoints(routes: APIRouter, service: Service, pages: Pages) -> None:
     def one(
-        request: Request, endpoint_id: str, answer: Answer | None = None, error: SettingsError | None = None
+        request: Request,
+        endpoint_id: str,
+        answer: Answer | None = None,
+        error: SettingsError | None = None,
+        before: int | None = None,
     ) -> Response:
         known = service.endpoint(endpoint_id)
         if known is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
-        attempts = service.attempts(endpoint_id)
+        found = service.attempts(endpoint_id, _ROWS + 1, before=before)
+        attempts = found[:_ROWS]
         return pages(
             request,
             "endpoint.html",
@@ -55,15 +60,23 @@ def _add_endpoints(routes: APIRouter, service: Service, pages: Pages) -> None:
             endpoint=known,
             attempts=list(zip(attempts, batch_sizes(service, attempts), strict=True)),
             answer=answer,
-            others=[name for name in endpoint_names(service.store) if name != endpoint_id],
+            has_more=len(found) > _ROWS,
+            names=endpoint_names(service.store),
             error=error,
             # Whoever has it can write notifications that seem to come from here.
             has_secret=request.state.key.allows("subscribe"),
         )
 
+    def listing(request: Request, q: str = "", after: str = "", unhealthy: bool = False, **form: Any) -> Response:
+        found = service.endpoints(q.strip(), after=after, limit=_ROWS + 1, only_unhealthy=unhealthy)
+        form |= {"q": q.strip(), "unhealthy": unhealthy, "names": endpoint_names(service.store)}
+        return pages(request, "endpoints.html", endpoints=found[:_ROWS], has_more=len(found) > _ROWS, **form)
+
     @routes.get("/endpoints")
-    def every(request: Request) -> Response:
-        return pages(request, "endpoints.html", endpoints=service.endpoints(), error=None, given={})
+    def every(
+        request: Request, q: Annotated[str, Query(max_length=500)] = "", after: str = "", unhealthy: bool = False
+    ) -> Response:
+        return listing(request, q, after, unhealthy, error=None, given={})
 
     @routes.post("/endpoints")
     async def put(request: Request, endpoint_id: Text = "", url: Text = "", owner: Text = "") -> Response:
@@ -72,14 +85,13 @@ def _add_endpoints(routes: APIRouter, service: Service, pages: Pages) -> None:
                 raise SettingsError(f"there is an endpoint {endpoint_id.strip()!r} already; its page can change it")
             await endpoints.put(service, endpoint_id.strip(), url.strip(), owner=owner or None)
         except SettingsError as error:
-            known = await asyncio.to_thread(service.endpoints)
             given = {"endpoint_id": endpoint_id, "url": url, "owner": owner}
-            return pages(request, "endpoints.html", status=422, endpoints=known, error=error, given=given)
+            return await asyncio.to_thread(listing, request, status=422, error=error, given=given)
         return RedirectResponse(place("endpoints", endpoint_id.strip()), 303)
 
     @routes.get("/endpoints/{endpoint_id}")
-    def look(request: Request, endpoint_id: str) -> Response:
-        return one(request, endpoint_id)
+    def look(request: Request, endpoint_id: str, before: int | None = None) -> Response:
+        return one(request, endpoint_id, before=before)
 
     @routes.post("/endpoints/{endpoint_id}/change")
     async def change(request: Request, endpoint_id: str, url: Text = "", owner: Text = "") -> Response:

@@ -52,14 +52,19 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return found
 
     @routes.get("/")
-    def overview(request: Request) -> Response:
+    def overview(request: Request, healthy: bool = False, source: str = "", stream: str = "") -> Response:
+        """The parameters are the cursor of the list of sources, in which failing ones come first."""
+        keyed = {(not each.error, each.source_id, each.stream): each for each in service.sources()}
+        sources = [keyed[key] for key in sorted(keyed) if key > (healthy, source, stream)]
         return pages(
             request,
             "overview.html",
             activity=activity(service),
-            sources=service.sources(),
+            sources=sources[:_SHOWN],
+            has_more=len(sources) > _SHOWN,
             documents=newest(8),
-            endpoints=service.endpoints(),
+            endpoints=service.endpoints(only_unhealthy=True, limit=5),
+            delivery=service.delivery_totals(),
             streams=service.settings.streams,
             publish_command=_publish_command(service, request),
         )
@@ -111,8 +116,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
         async def new() -> AsyncIterator[str]:
             # A browser whose line was interrupted says what it has.
             last, quiet = after if last_event_id is None else last_event_id, 0
-            while not service.log.is_closed and request.state.is_authorized():
+            while not service.log.is_closed:
                 found = await asyncio.to_thread(since, last)
+                if not request.state.is_authorized():
+                    return
                 if len(found) == _SHOWN:
                     yield "data: <li class='soft'>More came than can be shown; here are the newest.</li>\n\n"
                 await asyncio.to_thread(pages.load_titles, found)

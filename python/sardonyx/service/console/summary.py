@@ -16,6 +16,7 @@ from sardonyx.store.records import StoredDocument
 
 _TITLE_BYTES = 1_000_000
 """Larger documents are called by their id: nobody waits for a list until they are read."""
+_AT_A_TIME = 8
 _TITLES = 20_000
 
 
@@ -44,6 +45,10 @@ class Titles:
     def load(self, documents: Iterable[StoredDocument]) -> None:
         """Read the titles of some documents."""
         wanted = [each for each in documents if each.number not in self._known and each.size <= _TITLE_BYTES]
+        for start in range(0, len(wanted), _AT_A_TIME):
+            self._load(wanted[start : start + _AT_A_TIME])
+
+    def _load(self, wanted: list[StoredDocument]) -> None:
         payloads = self._service.payloads([each.number for each in wanted if each.payload is None])
         with self._changing:
             for each in wanted:

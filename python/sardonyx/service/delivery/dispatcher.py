@@ -13,9 +13,11 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.journal import Journal
+from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
 from sardonyx.service.delivery.worker import Tell, Worker
+from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store, endpoints
 from sardonyx.store.endpoints import Progress
 
@@ -26,16 +28,17 @@ _log = logging.getLogger("sardonyx")
 
 
 class Dispatcher:
-    """Delivers the log to all endpoints; each has a worker of its own, so none waits for another."""
+    """Delivers the log to all endpoints; each has a worker of its own."""
 
     def __init__(
-        self, store: Store, log: Log, clock: Clock, networks: outgoing.Networks, tell: Tell,
+        self, store: Store, log: Log, clock: Clock, settings: ServiceSettings, tell: Tell,
         on_answer: Callable[[Answer], None],
     ) -> None:  # fmt: skip
         self._store = store
         self._log = log
         self._clock = clock
-        self._networks = networks
+        self._networks = settings.allowed_networks
+        self._limiter = Limiter(settings.webhooks.concurrency)
         self._tell = tell
         self._journal = Journal(store, on_answer)
         self._client: aiohttp.ClientSession | None = None
@@ -47,16 +50,33 @@ class Dispatcher:
         """Start a worker for each endpoint."""
         self._client = outgoing.client(self._networks)
         self._writer = asyncio.create_task(self._journal.run())
-        for row in await asyncio.to_thread(endpoints.load, self._store):
-            self._start(row.endpoint_id, row)
+        self._log.on_rewind = self._rewind
+        await self._start_workers()
 
-    async def stop(self) -> None:
-        """Stop all workers; what they were sending is sent again at the next start."""
+    async def _start_workers(self) -> None:
+        end = self._log.end
+        for row in await asyncio.to_thread(endpoints.load, self._store):
+            if self._client is not None:
+                self._start(row.endpoint_id, row, 0 if row.has_backlog else end)
+
+    async def _stop_workers(self) -> None:
         for worker in self._workers.values():
             worker.cancel()
         await asyncio.gather(*self._workers.values(), return_exceptions=True)
         self._workers.clear()
+
+    async def _rewind(self, number: int) -> None:
+        async with self._changing:
+            if self._client is not None:
+                await self._stop_workers()
+                await self._journal.write()
+                await asyncio.to_thread(endpoints.rewind, self._store, number)
+                await self._start_workers()
+
+    async def stop(self) -> None:
+        """Stop all workers; what they were sending is sent again at the next start."""
         client, self._client = self._client, None
+        await self._stop_workers()
         if client is not None and self._writer is not None:
             await client.close()
             self._journal.close()
@@ -86,15 +106,14 @@ class Dispatcher:
             raise SettingsError(f"there is no endpoint {endpoint_id!r}")
         now = self._clock.now()
         message = Message.saying("test", f"test-{endpoint_id}-{now.timestamp():.6f}", now)
-        return await Sender(self._client, self._clock).post(rows[0].url, _keys(rows[0]), message)
+        return await Sender(self._client, self._limiter, self._clock, rows[0]).post(message)
 
-    def _start(self, endpoint_id: str, row: Any = None) -> None:
-        self._workers[endpoint_id] = asyncio.create_task(self._deliver(endpoint_id, row))
+    def _start(self, endpoint_id: str, row: Any = None, empty_up_to: int = 0) -> None:
+        self._workers[endpoint_id] = asyncio.create_task(self._deliver(endpoint_id, row, empty_up_to))
 
-    async def _deliver(self, endpoint_id: str, row: Any) -> None:
+    async def _deliver(self, endpoint_id: str, row: Any, empty_up_to: int) -> None:
         """Deliver to an endpoint; without its `row` as the store has it."""
         assert self._client is not None
-        sender = Sender(self._client, self._clock)
         progress: Progress | None = None
         while True:
             try:
@@ -104,9 +123,8 @@ class Dispatcher:
                         return
                     row = rows[0]
                 progress = progress or _progress(row)
-                await Worker(
-                    progress, row.url, _keys(row), self._log, sender, self._clock, self._journal, self._tell
-                ).run()
+                sender = Sender(self._client, self._limiter, self._clock, row)
+                await Worker(progress, self._log, sender, self._clock, self._journal, self._tell).run(empty_up_to)
             except Exception:  # noqa: BLE001  it is logged
                 # Whatever it is, it must not end delivery.
                 _log.exception("delivery to the endpoint %s was interrupted, and starts again", endpoint_id)
@@ -117,7 +135,3 @@ class Dispatcher:
 
 def _progress(row: Any) -> Progress:
     return Progress(*(getattr(row, name) for name in Progress.__dataclass_fields__))
-
-
-def _keys(row: Any) -> tuple[str, ...]:
-    return (row.secret, *([row.former_secret] if row.former_secret else []))

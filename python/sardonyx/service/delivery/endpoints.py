@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Coroutine
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar
 
@@ -14,7 +14,7 @@ from sardonyx.model import Subscription
 from sardonyx.service import outgoing
 from sardonyx.service.delivery.webhooks import new_secret
 from sardonyx.service.service import Service
-from sardonyx.store import Delivery, endpoints, log
+from sardonyx.store import Delivery, Store, endpoints, log
 from sardonyx.store.counting import NOTICES
 from sardonyx.store.records import EndpointState
 
@@ -43,8 +43,8 @@ async def put(
 ) -> EndpointState:
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
-    Without a `secret` it keeps its own, or gets a new one. Requests are signed with the former one too, until it
-    changes again. `owner` is another endpoint, which is told when this one does not work. Raises `SettingsError`.
+    Without a `secret` it keeps its own, or gets a new one. A replaced secret signs too, for `former_secret_days`.
+    `owner` is another endpoint, which is told when this one does not work. Raises `SettingsError`.
     """
     if not _NAME.fullmatch(endpoint_id):
         raise SettingsError(f"{endpoint_id!r} is no name of an endpoint; it may have letters, digits, '.', '_', '-'")
@@ -54,7 +54,9 @@ async def put(
         raise SettingsError(f"owner is {owner!r}; it must be another endpoint")
     values: dict[str, Any] = {"url": url, "owner": owner, "changed_at": service.clock.now()}
     if secret is not None and known is not None and secret != known.secret:
-        values |= {"secret": secret, "former_secret": known.secret}
+        days = service.settings.webhooks.former_secret_days
+        expiry = None if days is None else service.clock.now() + timedelta(days=days)
+        values |= {"secret": secret, "former_secret": known.secret, "former_secret_expires_at": expiry}
     if known is not None and url != known.url:
         # What went wrong at the former address says nothing of this one.
         values |= {"attempts": 0, "failing_since": None, "due_at": None}
@@ -82,7 +84,13 @@ async def remove(service: Service, endpoint_id: str) -> int:
     Raises `SettingsError` if there is none, or subscriptions are delivered to it.
     """
     known = await _known(service, endpoint_id)
-    await service.delivery.change(endpoint_id, endpoints.delete)
+
+    def delete(store: Store, name: str) -> None:
+        nonlocal known
+        known = service.endpoint(name) or known  # only now is the worker's last cursor saved
+        endpoints.delete(store, name)
+
+    await service.delivery.change(endpoint_id, delete)
     await asyncio.to_thread(_tell_owner, service, endpoint_id, None)
     return known.waiting
 

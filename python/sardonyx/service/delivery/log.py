@@ -6,7 +6,7 @@ import asyncio
 import logging
 import re
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from functools import cached_property
@@ -15,8 +15,8 @@ from typing import Any
 from pydantic_core import to_json
 
 from sardonyx.store import Store, log
-from sardonyx.store.horizon import Horizon
 from sardonyx.store.log import Filter
+from sardonyx.store.log_end import LogEnd
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["Entry", "Follower", "Log", "as_fields"]
@@ -26,7 +26,7 @@ _INBOX = 1000
 """A follower that is further behind reads the store instead."""
 _LOOK_SECONDS = 1.0
 """Other processes write too, and nobody says when."""
-_LOOKS = 25
+_START_POLLS = 25
 _FOREIGN = re.compile(rb"""\A<\?xml[^>]*?encoding\s*=\s*["'](?!utf-?8["']|us-ascii["'])""", re.IGNORECASE)
 
 _log = logging.getLogger("sardonyx")
@@ -78,7 +78,7 @@ class Follower:
         self._log = log
         self._key = key
         self._inbox: deque[Entry] = deque()
-        self._is_behind = True
+        self._is_behind = after < log.end
         self._news = asyncio.Event()
 
     def offer(self, entries: Iterable[Entry]) -> None:
@@ -122,11 +122,14 @@ class Follower:
     async def _read(self, limit: int) -> list[Entry]:
         # What comes from now on is offered, and goes on where this ends.
         self._is_behind = False
+        rewinds = self._log.rewinds
         try:
             found, deleted = await self._log.read(self.position, limit, self._key)
         except BaseException:
             self.fall_behind()
             raise
+        if rewinds != self._log.rewinds:
+            return []
         if deleted > max(self._deleted, self.position):
             self._deleted = self.gap = deleted
         if len(found) == limit:
@@ -144,12 +147,24 @@ class Log:
     def __init__(self, store: Store) -> None:
         self.end = 0
         """Up to this number all notifications are there for good, and were offered to all followers."""
+        self.last_at_start = 0
+        """The highest committed number at start-up; an open transaction may keep `end` far below it."""
+        self.rewinds = 0
+        """How often the database was found to have lost commits."""
+        self.on_rewind: Callable[[int], Awaitable[None]] | None = None
+        """Moves stored cursors back to the last surviving number; called again if it raises."""
         self.is_closed = False
         self._store = store
         self._followers: dict[Filter, set[Follower]] = {}
         self._written = asyncio.Event()
-        self._horizon = Horizon(store.namespace)
+        self._stream_filters: set[Filter] = set()
+        self._newcomers: set[Follower] = set()
+        self._log_end = LogEnd(store)
         self._reading = asyncio.Lock()
+
+    def held_seconds(self) -> float:
+        """For how long an open PostgreSQL transaction has held notifications back."""
+        return self._log_end.horizon.held_seconds
 
     def follow(
         self, *, endpoint: str | None = None, subscription_id: str | None = None, after: int = 0, deleted: int = 0
@@ -165,6 +180,9 @@ class Log:
             key = ("subscription_id", subscription_id)
         follower = Follower(self, key, after, deleted)
         self._followers.setdefault(key, set()).add(follower)
+        self._newcomers.add(follower)
+        if endpoint is None:
+            self._stream_filters.add(key)
         self._written.set()
         return follower
 
@@ -172,8 +190,10 @@ class Log:
         """Offer nothing more to a follower."""
         others = self._followers.get(key, set())
         others.discard(follower)
+        self._newcomers.discard(follower)
         if not others:
             self._followers.pop(key, None)
+            self._stream_filters.discard(key)
 
     def look(self) -> None:
         """Something was written."""
@@ -189,12 +209,14 @@ class Log:
 
     async def start(self) -> None:
         """Find the end of the log as it is."""
-        for _ in range(_LOOKS):
-            self.end = await asyncio.to_thread(log.safe_end, self._store, self._horizon)
-            if not self._horizon.is_waiting:
+        self.last_at_start = await asyncio.to_thread(log.number_before, self._store, None)
+        self.end = await asyncio.to_thread(self._log_end.advance)
+        for _ in range(_START_POLLS):
+            if not self._log_end.horizon.is_waiting:
                 return
-            # Others are writing. If that takes long, the log is read from its start.
+            # A short wait for open transactions saves scanning old notifications when they end.
             await asyncio.sleep(0.02)
+            self.end = await asyncio.to_thread(self._log_end.advance)
 
     async def run(self) -> None:
         """Offer what is new to those who follow, until it is cancelled."""
@@ -218,10 +240,14 @@ class Log:
             await self._catch_up()
 
     async def _catch_up(self) -> None:
-        up_to = await asyncio.to_thread(log.safe_end, self._store, self._horizon)
+        up_to = await asyncio.to_thread(self._log_end.advance)
+        while self._log_end.rewound_to is not None:
+            await self._rewind(up_to)
+            up_to = await asyncio.to_thread(self._log_end.advance)
         while self.end < up_to:
-            followed = set(self._followers)
-            found = await asyncio.to_thread(self._read_followed, self.end, up_to, followed) if followed else []
+            self._newcomers.clear()
+            filters = set(self._stream_filters)
+            found = await asyncio.to_thread(self._read_followed, self.end, up_to, filters) if self._followers else []
             by_key: dict[Filter, list[Entry]] = {}
             for entry in found:
                 told = entry.notification
@@ -233,10 +259,25 @@ class Log:
                 for follower in self._followers.get(key, ()):
                     follower.offer(entries)
             # Those who came during the read, and whose notifications are perhaps not among these.
-            for key in self._followers.keys() - followed:
-                for follower in self._followers[key]:
-                    follower.fall_behind()
+            for follower in self._newcomers:
+                follower.fall_behind()
             self.end = found[-1].number if len(found) == _AT_A_TIME else up_to
+
+    async def _rewind(self, number: int) -> None:
+        _log.error(
+            "PostgreSQL lost the notifications after number %d, as in a failover or restore; delivery continues from "
+            "there. Restart the service to reload subscriptions, joins and API keys as well",
+            number,
+        )
+        self.end, self.last_at_start = min(self.end, number), min(self.last_at_start, number)
+        self.rewinds += 1
+        for followers in self._followers.values():
+            for follower in followers:
+                follower.position = min(follower.position, number)
+                follower.fall_behind()
+        if self.on_rewind is not None:
+            await self.on_rewind(number)
+        self._log_end.rewound_to = None
 
     def _read_followed(self, after: int, up_to: int, followed: AbstractSet[Filter]) -> list[Entry]:
         """The next notifications that somebody follows, and perhaps others."""

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
+from typing import Any
 
 import aiohttp
 from pydantic_core import to_json
@@ -18,12 +19,14 @@ from standardwebhooks import Webhook
 
 from sardonyx.service import outgoing
 from sardonyx.service.clock import Clock
+from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Entry
 
 __all__ = ["Answer", "Message", "Sender", "new_secret"]
 
 _ANSWER_BYTES = 2048
 _ANSWER_SECONDS = 15.0
+_SLOW = timedelta(seconds=2)
 _TEXT_SECONDS = 1.0
 """The status says all; what follows is only shown to people."""
 _REFUSES_CONTENT = {400, 413, 415, 422}
@@ -66,7 +69,8 @@ class Message:
     def saying(cls, kind: str, name: str, moment: datetime, place: int = 0) -> Message:
         """A message without notifications: a `test`, or a `gap` up to some place in the log."""
         fields = {"type": kind, "timestamp": moment, "data": [], **({"up_to": place} if kind == "gap" else {})}
-        return cls(name, to_json(fields), place, place)
+        # Dots separate the parts of the signed content.
+        return cls(name.replace(".", "_"), to_json(fields), place, place)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,16 +104,28 @@ class Answer:
 
 
 class Sender:
-    """Posts messages."""
+    """Posts messages to one endpoint, given as its row."""
 
-    def __init__(self, client: aiohttp.ClientSession, clock: Clock) -> None:
+    def __init__(self, client: aiohttp.ClientSession, limiter: Limiter, clock: Clock, endpoint: Any) -> None:
         self._client = client
+        self._limiter = limiter
         self._clock = clock
+        self._endpoint = endpoint
+        self._is_slow: bool = endpoint.attempts > 0
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
 
-    async def post(self, url: str, keys: Sequence[str], message: Message) -> Answer:
-        """Send a message, signed with each of the keys; whatever goes wrong is in the answer."""
+    async def post(self, message: Message) -> Answer:
+        """Send a message when the limiter allows; the timeout starts then. Whatever goes wrong is in the answer."""
+        async with self._limiter.slot(self._endpoint.url, is_slow=self._is_slow):
+            answer = await self._post(self._endpoint.url, message)
+        self._is_slow = answer.status is None or answer.duration > _SLOW
+        return answer
+
+    async def _post(self, url: str, message: Message) -> Answer:
         moment = self._clock.now()
+        keys, expiry = [self._endpoint.secret], self._endpoint.former_secret_expires_at
+        if self._endpoint.former_secret and (expiry is None or moment < expiry):
+            keys.append(self._endpoint.former_secret)
         headers = {
             "Content-Type": "application/json",
             "webhook-id": message.message_id,

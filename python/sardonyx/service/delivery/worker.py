@@ -36,12 +36,9 @@ class Worker:
     """Delivers to one endpoint until it is paused or cancelled."""
 
     def __init__(
-        self, progress: Progress, url: str, keys: tuple[str, ...], log: Log, sender: Sender, clock: Clock,
-        journal: Journal, tell: Tell,
-    ) -> None:  # fmt: skip
+        self, progress: Progress, log: Log, sender: Sender, clock: Clock, journal: Journal, tell: Tell
+    ) -> None:
         self._progress = progress
-        self._url = url
-        self._keys = keys
         self._log = log
         self._sender = sender
         self._clock = clock
@@ -54,9 +51,9 @@ class Worker:
         """The document of the notification that was just given up: its others are refused for the same reason."""
         self._size = _MOST
 
-    async def run(self) -> None:
-        """Deliver; ends when the endpoint is paused, or the service ends."""
-        follower = self._log.follow(endpoint=self._progress.endpoint_id, after=self._progress.cursor)
+    async def run(self, empty_up_to: int) -> None:
+        """Deliver until the endpoint is paused or the service ends. Up to `empty_up_to` the log has nothing for it."""
+        follower = self._log.follow(endpoint=self._progress.endpoint_id, after=max(self._progress.cursor, empty_up_to))
         try:
             while self._progress.paused_at is None:
                 if self._progress.gap_up_to is not None:
@@ -119,7 +116,7 @@ class Worker:
         due_at = self._progress.due_at
         if due_at is not None and due_at - self._clock.now() < _IMPLAUSIBLE:
             await self._clock.sleep_until(due_at)
-        answer = await self._sender.post(self._url, self._keys, message)
+        answer = await self._sender.post(message)
         self._journal.record(self._progress.endpoint_id, message, answer)
         self._progress.tried_up_to = None
         return answer
@@ -157,7 +154,7 @@ class Worker:
         # It may refuse the next ones too: each time a further one is tried.
         entry = others[further % len(others)]
         message = Message.of([entry])
-        answer = await self._sender.post(self._url, self._keys, message)
+        answer = await self._sender.post(message)
         self._journal.record(self._progress.endpoint_id, message, answer)
         if answer.is_taken:
             self._ahead.add(entry.number)

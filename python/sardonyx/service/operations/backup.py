@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import shlex
 from pathlib import Path
 
@@ -40,7 +41,11 @@ def restore(settings: ServiceSettings, source: Path) -> int:
         # These were saved from the same store, which had other changes since the backup.
         for _, index in numbered(settings.data / "index", identity(source), ".sdx"):
             index.unlink()
-        return copy_store(source, target)
+        size = copy_store(source, target, skip_numbers=True)
+    logging.getLogger("sardonyx").warning(
+        "API keys revoked and endpoint secrets replaced since the backup are valid again; review GET /v1/keys"
+    )
+    return size
 
 
 def _file(settings: ServiceSettings) -> Path:

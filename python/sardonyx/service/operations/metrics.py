@@ -82,7 +82,7 @@ class _State(Collector):
     def collect(self) -> Iterator[Metric]:
         """The state as it is."""
         stats = self._broker().stats()
-        endpoints = self._queries.endpoints()
+        totals = self._queries.delivery_totals()
         reached = {each.source_id: each.succeeded_at for each in self._queries.sources()}
         for name, text, value in (
             ("sardonyx_subscriptions", "Subscriptions that are matched.", stats["subscriptions"]),
@@ -91,18 +91,10 @@ class _State(Collector):
             (
                 "sardonyx_notifications_waiting",
                 f"Notifications that endpoints wait for, at most {MANY:,} each.",
-                sum(endpoint.waiting for endpoint in endpoints),
+                totals.waiting,
             ),
-            (
-                "sardonyx_endpoints_failing",
-                "Endpoints that do not take their notifications.",
-                sum(endpoint.attempts > 0 for endpoint in endpoints),
-            ),
-            (
-                "sardonyx_endpoints_paused",
-                "Endpoints that nothing is delivered to.",
-                sum(endpoint.paused_at is not None for endpoint in endpoints),
-            ),
+            ("sardonyx_endpoints_failing", "Endpoints that do not take their notifications.", totals.failing),
+            ("sardonyx_endpoints_paused", "Endpoints that nothing is delivered to.", totals.paused),
         ):
             yield GaugeMetricFamily(name, text, value)
         letters = GaugeMetricFamily("sardonyx_dead_letters", f"The newest {MANY:,} dead letters.", labels=["kind"])

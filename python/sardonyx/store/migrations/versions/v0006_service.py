@@ -11,7 +11,12 @@ NUMBER = sa.BigInteger().with_variant(sa.Integer, "sqlite")
 
 def upgrade() -> None:
     """Apply each addition."""
+    _add_secret_expiry()
     _add_document_aliases()
+
+
+def _add_secret_expiry() -> None:
+    op.add_column("endpoint", sa.Column("former_secret_expires_at", sa.DateTime(timezone=True)))
 
 
 def _add_document_aliases() -> None:
