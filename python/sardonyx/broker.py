@@ -36,7 +36,7 @@ from sardonyx.joins.session import JoinSession, sharing, to_microseconds
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, MatcherName
-from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions import tabular, typography
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.saved import require_index, split_sources
 from sardonyx.subscriptions.sources import batches_of
@@ -219,7 +219,8 @@ class Broker(OldBroker):
         """Register a subscription: a `Subscription`, or its id, its query and other fields.
 
         It replaces one with the same id. Raises `SubscriptionError` (`QuerySyntaxError`, `UnboundPrefixError`, ...),
-        and warns of a filter that can never match. Use `register_many` for many, because each call makes a generation.
+        and warns of a filter that can never match and of look-alike characters, such as typographic quotes. Use
+        `register_many` for many, because each call makes a generation.
 
         >>> broker = Broker()
         >>> broker.register(Subscription("entries", "/a:feed/a:entry", namespaces={"a": "http://www.w3.org/2005/Atom"}))
@@ -241,7 +242,9 @@ class Broker(OldBroker):
         refused = self._index.register_one(**tabular.row_of(tabular.check(subscription)))
         if refused is not None:
             details = {**refused, "subscription_id": subscription.subscription_id}
-            raise from_core(refused["kind"], details)
+            raise typography.add_hint(from_core(refused["kind"], details), subscription.query)
+        if cause := typography.warning(subscription.query, subscription.language):
+            warn(tabular.may_miss(subscription.subscription_id, cause), stacklevel=2)
         if subscription.language == "xpath":
             for _, reason in self._index.never_matching(pa.array([subscription.subscription_id])):
                 warn(tabular.never_matching(subscription.subscription_id, reason), stacklevel=2)
@@ -286,6 +289,7 @@ class Broker(OldBroker):
                 ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
                 parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
                 registered += accepted
+                warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
                 for row, reason in self._index.never_matching(ids):
                     if row not in parts[-1].refused:
                         hopeless += 1
@@ -581,9 +585,9 @@ class Broker(OldBroker):
             if known.language == "xquery":
                 said = self._index.explain_transformation(subscription, payload, stream)
                 details = {**said, "stream_matched": known.stream in (None, stream)}
-                return Explanation.of_transformation(known, stream, said)._with(details)
+                return Explanation.of_transformation(known, stream, said, payload)._with(details)
             filtered = self._index.explain(subscription, payload, stream)
-            return Explanation.of_filter(known, stream, filtered)._with(filtered)
+            return Explanation.of_filter(known, stream, filtered, payload)._with(filtered)
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.

@@ -11,6 +11,7 @@ from sardonyx import compat
 from sardonyx.compat.members import OldExplanation
 from sardonyx.compat.names import old_names
 from sardonyx.model import MatchedNode, Subscription
+from sardonyx.subscriptions.typography import explain_miss
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -62,9 +63,13 @@ class Explanation(OldExplanation):
     """The XML text that a transformation makes of the document."""
     error: str | None = None
     """Why it could not be evaluated."""
+    hints: tuple[str, ...] = ()
+    """Look-alike characters that may be why it does not match, such as a no-break space or unnormalised Unicode."""
 
     @classmethod
-    def of_filter(cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any]) -> Explanation:
+    def of_filter(
+        cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any], payload: bytes | str = ""
+    ) -> Explanation:
         """The explanation of a filter from what the core says, for a document of that stream."""
         clauses = (
             Part(
@@ -83,10 +88,13 @@ class Explanation(OldExplanation):
             said["matched"],
             (*_stream(subscription, stream), *clauses),
             tuple(said["access"]),
+            hints=() if said["matched"] else explain_miss(said["query"], subscription.language, payload),
         )
 
     @classmethod
-    def of_transformation(cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any]) -> Explanation:
+    def of_transformation(
+        cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any], payload: bytes | str = ""
+    ) -> Explanation:
         """The explanation of a transformation from what the core says, for a document of that stream."""
         operators = (
             Part(
@@ -107,13 +115,16 @@ class Explanation(OldExplanation):
             tuple(said["triggers"]),
             said["result"],
             said["error"],
+            hints=() if said["matched"] else explain_miss(said["query"], subscription.language, payload),
         )
 
     @classmethod
     def of_join(cls, subscription: Subscription, said: Mapping[str, Any]) -> Explanation:
         """The explanation of a join from what the core says."""
         parts = tuple(Part(**line) for line in said["lines"])
-        return cls(subscription.subscription_id, subscription.language, said["query"], bool(said["joined"]), parts)
+        query, joined = said["query"], bool(said["joined"])
+        hints = () if joined else explain_miss(query, subscription.language)
+        return cls(subscription.subscription_id, subscription.language, query, joined, parts, hints=hints)
 
     def __rich__(self) -> RenderableType:
         """Verdict, the query with its parts as a tree, how the index finds it, and the result."""
@@ -129,6 +140,7 @@ class Explanation(OldExplanation):
             Text.assemble(("subscription ", "dim"), (printable(self.subscription_id), "bold"), "  ", verdict),
             _tree(self.query, self.parts),
         ]
+        lines += [Text.assemble(("hint ", "dim"), (printable(hint), "yellow")) for hint in self.hints]
         if self.language != "xscl":
             found_by = " or ".join(map(printable, self.found_by)) or "nothing: it is tried on every document"
             lines.append(Text.assemble(("found by ", "dim"), found_by))

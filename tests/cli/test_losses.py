@@ -93,14 +93,14 @@ def test_very_many_refusals_are_cut_in_tables_only() -> None:
 def test_empty_and_unknown_files(command: tuple[str, ...]) -> None:
     Path("all").mkdir()
     Path("all/e.txt").write_text("")
-    Path("all/queries.json").write_text("[]")
+    Path("all/queries.toml").write_text("[]")
     result = sardonyx(*command, "-s", "q.txt", "-s", "all")
     assert result.exit_code == codes.FOUND
     assert "warning: all/e.txt: holds no subscription\n" in result.stderr
-    assert result.stderr.endswith(": queries.json\n")
-    single = sardonyx(*command, "-s", "all/queries.json")
+    assert result.stderr.endswith(": queries.toml\n")
+    single = sardonyx(*command, "-s", "all/queries.toml")
     assert single.exit_code == codes.FAILED
-    assert "all/queries.json: neither a saved index" in single.stderr
+    assert "all/queries.toml: neither a saved index" in single.stderr
 
 
 @pytest.mark.parametrize("option", ["-n", "--limit"])

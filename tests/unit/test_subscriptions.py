@@ -165,7 +165,7 @@ def test_folders_say_what_they_leave_out(tmp_path: Path) -> None:
     write(tmp_path / "a.txt", "/a\n")
     write(tmp_path / ".draft.txt", "/hidden\n")
     assert warnings(tmp_path) == []
-    for name in ("queries.json", "old.sdx", *"123456"):
+    for name in ("queries.toml", "old.sdx", *"123456"):
         write(tmp_path / name, "{}")
     (tmp_path / "README.md").symlink_to("gone")
     (warning,) = warnings(tmp_path)
@@ -268,7 +268,7 @@ BAD_FILES = {
         b"",
         b"name,query\n1,/a\n",
         b"id\n1\n",
-        b"id,query\n1,\xff\n",
+        b"id,query\n1,\x81\n",
         b"id,query,stream,stream\n1,/a,x,y\n",
         b"id,query,notify_empty\n1,/a,\n2,/a,maybe\n",
         b"x" * 200_000,
@@ -281,9 +281,9 @@ BAD_FILES = {
         b"other: []\nsubscriptions: []",
         b"- {id: 1, id: 2, query: /a}",
     ],
-    "s.jsonl": [b"\xff\xfe"],
+    "s.jsonl": [b"\xff\xfe{"],
     "s.parquet": [b"", b"PAR1 not"],
-    "s.txt": [b"/a\n\xff\n"],
+    "s.txt": [b"/a\n\x81\n"],
     "s.txt.gz": [
         b"not gzip",
         gzip.compress(b"/a\n" * 99, mtime=0)[:20],
@@ -326,9 +326,9 @@ def test_saved_indexes_among_paths(tmp_path: Path) -> None:
     with pytest.raises(IndexFormatError):
         open_broker(write(tmp_path / "x.bin", "no index"))
     with pytest.raises(
-        IndexFormatError, match=r"queries\.json: neither a saved index.* nor a file of subscriptions.*\.jsonl"
+        IndexFormatError, match=r"queries\.toml: neither a saved index.* nor a file of subscriptions.*\.jsonl"
     ):
-        open_broker(write(tmp_path / "queries.json", "[]"))
+        open_broker(write(tmp_path / "queries.toml", "[]"))
     with pytest.raises(IndexFormatError, match="No such file"):
         open_broker(tmp_path / "nowhere")
     with pytest.raises(SubscriptionFileError, match="no reader"):

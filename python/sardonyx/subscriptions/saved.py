@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -21,8 +22,13 @@ _INDEX_START = b"SDXINDEX"
 
 
 def is_index(path: str | os.PathLike[str]) -> bool:
-    """Whether a path is taken for a saved index: a file with no suffix of a subscription format."""
-    return not os.path.isdir(path) and reader_for(Path(path)) is None
+    """Whether a path is taken for a saved index: a file that starts like one, or has no subscription suffix."""
+    if reader_for(Path(path)) is None:
+        return not os.path.isdir(path)
+    if os.path.isfile(path):  # a pipe can be read only once
+        with suppress(OSError), open(path, "rb") as file:
+            return file.read(len(_INDEX_START)) == _INDEX_START
+    return False
 
 
 def require_index(path: str | os.PathLike[str]) -> None:

@@ -9,14 +9,16 @@ from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions import tabular
-from sardonyx.subscriptions.readers import READERS, Reader, reader_for
-from sardonyx.subscriptions.tabular import SCHEMA, Defaults, SubscriptionBatch
+from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.readers import READERS, Reader, is_shared_format, reader_for, why_left_out
+from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, notices
 from sardonyx.system import folders
 
-__all__ = ["KNOWN", "batches_of", "files_of", "read"]
+__all__ = ["KNOWN", "batches_of", "files_of", "read", "read_file"]
 
 KNOWN = ", ".join(READERS)
 """The suffixes of subscription files."""
@@ -66,21 +68,23 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
             yield tabular.from_records(records, defaults)
 
 
-def files_of(path: str | os.PathLike[str]) -> tuple[list[Path], list[str]]:
-    """The files that `read` reads, in its order, and the names of those that it leaves out of a folder.
+def files_of(path: str | os.PathLike[str]) -> tuple[list[Path], dict[Path, str]]:
+    """The files that `read` reads, in its order, and those that it leaves out of a folder, each with the reason.
 
-    Left out is what has no known suffix, and hidden files, which are not named. Raises `SubscriptionFileError` where
-    there may be subscriptions that cannot be read: in a folder that is closed, behind a link to nothing.
+    Hidden files are left out and not named. Raises `SubscriptionFileError` where there may be subscriptions that cannot
+    be read: in a folder that is closed, behind a link to nothing.
     """
     if not os.path.isdir(path):
-        return [Path(path)], []
+        return [Path(path)], {}
     found = folders.below(os.fspath(path))
-    left_out = [file for file in found.files if reader_for(Path(file)) is None]
+    files = list(map(Path, found.files))
     for fault in found.faults:
-        if reader_for(Path(fault.filename)) is not None or os.path.isdir(fault.filename):
+        file = Path(fault.filename)
+        if (reader_for(file) is not None and not is_shared_format(file)) or os.path.isdir(file):
             raise SubscriptionFileError(f"{fault.filename}: {fault.strerror}")
-        left_out.append(fault.filename)
-    return [Path(file) for file in found.files if reader_for(Path(file)) is not None], sorted(left_out)
+    left_out = why_left_out(files) | {Path(fault.filename): "they cannot be opened" for fault in found.faults}
+    left_out |= {file: f"their names end in none of {KNOWN}" for file in (*files, *left_out) if not reader_for(file)}
+    return [file for file in files if file not in left_out], left_out
 
 
 def read(path: str | os.PathLike[str], defaults: Defaults | None = None) -> Iterator[SubscriptionBatch]:
@@ -95,30 +99,42 @@ def read(path: str | os.PathLike[str], defaults: Defaults | None = None) -> Iter
     """
     path = Path(path)
     files, left_out = files_of(path)
+    omissions = list(_omissions(path, left_out))
     if not files:
-        raise SubscriptionFileError(f"{path}: the folder holds no subscription file ({KNOWN})")
+        raise SubscriptionFileError("; ".join([f"{path}: the folder holds no subscription file ({KNOWN})", *omissions]))
     for file in files:
         reader = reader_for(file)
         if reader is None:
             raise SubscriptionFileError(f"{path}: no reader for this suffix; known are {KNOWN} and folders")
-        yield from _read_file(reader, file, defaults, "" if file == path else file.relative_to(path).as_posix())
-    if left_out:
-        names = ", ".join(os.path.relpath(name, path) for name in left_out[:_NAMED])
-        more = len(left_out) - _NAMED
-        yield _warning(
-            f"{path}: left out, because their names end in none of {KNOWN}: {names}"
-            + (f" and {more:,} more" if more > 0 else "")
-        )
+        within = "" if file == path else file.relative_to(path).as_posix()
+        yield from read_file(reader, file, ReadOptions(defaults, within))
+    yield from notices(*(f"{path}: {omission}" for omission in omissions))
 
 
-def _read_file(reader: Reader, file: Path, defaults: Defaults | None, within: str) -> Iterator[SubscriptionBatch]:
+def _omissions(folder: Path, left_out: dict[Path, str]) -> Iterator[str]:
+    for reason in sorted(set(left_out.values())):
+        names = sorted(os.path.relpath(file, folder) for file in left_out if left_out[file] == reason)
+        more = f" and {len(names) - _NAMED:,} more" if len(names) > _NAMED else ""
+        yield f"left out, because {reason}: {', '.join(names[:_NAMED])}{more}"
+
+
+def read_file(reader: Reader, file: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
+    """The batches of one file, with the warnings that apply to every format. Raises `SubscriptionFileError`."""
     is_empty = True
-    for batch in reader(file, defaults, within):
+    padded: dict[str, str] = {}
+    for batch in reader(file, options):
         is_empty = is_empty and not batch.table.num_rows and not batch.refused
+        padded = dict(_padded(batch)) | padded
         yield batch
-    if is_empty:
-        yield _warning(f"{file}: holds no subscription")
+    yield from notices(*([f"{file}: holds no subscription"] if is_empty else padded.values()))
 
 
-def _warning(message: str) -> SubscriptionBatch:
-    return SubscriptionBatch(SCHEMA.empty_table(), warnings=(message,))
+def _padded(batch: SubscriptionBatch) -> Iterator[tuple[str, str]]:
+    """A warning for the first id and the first stream with spaces around it, which a spreadsheet does not show."""
+    for name in ("subscription_id", "stream"):
+        column = batch.table[name]
+        if batch.locate is None or column.null_count == len(column):
+            continue
+        if not column.equals(trimmed := pc.utf8_trim_whitespace(column)):
+            row = pc.index(pc.equal(column, trimmed), False).as_py()
+            yield name, f"{batch.locate(row)}: the spaces around {name} {column[row].as_py()!r} are part of it"

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import dataclasses
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from operator import attrgetter
 from typing import Any
 
@@ -19,6 +20,7 @@ import pyarrow.compute as pc
 from sardonyx.compat.members import OldRefused
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
 from sardonyx.model import DeadLetter, Namespaces, Subscription, is_unicode
+from sardonyx.subscriptions import typography
 
 __all__ = [
     "FIELDS",
@@ -29,8 +31,10 @@ __all__ = [
     "from_records",
     "from_table",
     "is_ready",
+    "notices",
     "row_of",
     "subscription_of",
+    "table_of",
 ]
 
 SCHEMA = pa.schema(
@@ -47,6 +51,10 @@ _TYPES = {**{item.name: item.type for item in SCHEMA}, "id": pa.string()}
 _TEXTS = tuple(name for name in FIELDS if name not in (*FLAGS, "namespaces"))
 _OPTIONAL = tuple(item.name for item in dataclasses.fields(Subscription) if item.default is None)
 _texts_of, _flags_of = attrgetter(*_TEXTS), attrgetter(*FLAGS)
+_TRUE = ("true", "1", "yes", "y", "t", "on", "x", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar")
+_FALSE = ("false", "0", "no", "n", "f", "off", "", "falsch", "faux", "falso", "onwaar")
+"""Flags as people type them, and as Excel writes them in the languages of western Europe."""
+_LOOK_ALIKES_TOLD = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +81,12 @@ class SubscriptionBatch(OldRefused):
     """Where a row of the table came from, as `FILE:LINE`."""
     warnings: tuple[str, ...] = ()
     """What was left out without being refused, and may be a mistake."""
+
+
+def notices(*warnings: str) -> Iterator[SubscriptionBatch]:
+    """A batch without rows that carries these warnings, if there are any."""
+    if warnings:
+        yield SubscriptionBatch(SCHEMA.empty_table(), warnings=warnings)
 
 
 def subscription_of(record: object) -> Subscription:
@@ -152,15 +166,19 @@ def from_records(records: Iterable[tuple[object, str | None]], defaults: Default
             places.append(place)
         except SubscriptionError as error:
             rejected.append(DeadLetter.of(error, source=place))
-    columns = {name: list(map(attrgetter(name), accepted)) for name in FIELDS}
-    columns["namespaces"] = list(map(_json_of, columns["namespaces"]))
-    table = pa.table(columns, schema=SCHEMA)
     located = any(place is not None for place in places)
     return SubscriptionBatch(
-        table=apply_defaults(table, defaults),
+        table=apply_defaults(table_of(accepted), defaults),
         refused=tuple(rejected),
         locate=(lambda row: places[row] or "") if located else None,
     )
+
+
+def table_of(subscriptions: Sequence[Subscription]) -> pa.Table:
+    """Subscriptions that passed `check`, as a table."""
+    columns = {name: list(map(attrgetter(name), subscriptions)) for name in FIELDS}
+    columns["namespaces"] = list(map(_json_of, columns["namespaces"]))
+    return pa.table(columns, schema=SCHEMA)
 
 
 def row_of(subscription: Subscription) -> dict[str, Any]:
@@ -190,7 +208,7 @@ def apply_defaults(table: pa.Table, defaults: Defaults | None) -> pa.Table:
         filters = pc.equal(pc.fill_null(columns["language"], "xpath"), "xpath")
         # What a row says itself stays, so that the core refuses it where it contradicts the language.
         columns["ignore_namespaces"] = pc.or_(columns["ignore_namespaces"], filters)
-    return pa.table(columns, schema=SCHEMA)
+    return pa.table(columns)
 
 
 def from_table(
@@ -263,23 +281,16 @@ def _flags(table: pa.Table, name: str, locate: Callable[[int], str] | None) -> p
     column = table.column(name)
     if any(is_text(column.type) for is_text in (pa.types.is_string, pa.types.is_large_string, pa.types.is_string_view)):
         column = _text(table, name)
-        column = pc.if_else(pc.equal(column, ""), None, column)
+        words = {word: (word or "").strip().lower() for word in column.unique().to_pylist()}
+        if wrong := next((word for word, plain in words.items() if plain not in (*_TRUE, *_FALSE)), None):
+            row = pc.index(column, wrong).as_py()
+            place = f"row {row}" if locate is None else locate(row)
+            raise InvalidFieldError(f"column {name!r} must hold true or false, not {wrong!r} ({place})")
+        return pc.is_in(column, pa.array([word for word, plain in words.items() if plain in _TRUE], pa.string()))
     try:
         return pc.fill_null(column.cast(pa.bool_()), False)
-    except pa.ArrowNotImplementedError:
+    except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
         raise InvalidFieldError(f"column {name!r} has type {column.type}; it must hold true or false") from None
-    except pa.ArrowInvalid:
-        row, value = next((row, value) for row, value in enumerate(column) if not _is_flag(value))
-        place = f"row {row}" if locate is None else locate(row)
-        raise InvalidFieldError(f"column {name!r} must hold true or false, not {value.as_py()!r} ({place})") from None
-
-
-def _is_flag(value: pa.Scalar) -> bool:
-    try:
-        value.cast(pa.bool_())
-    except pa.ArrowInvalid:
-        return False
-    return True
 
 
 def _prefix_maps(table: pa.Table, name: str) -> pa.ChunkedArray:
@@ -297,8 +308,25 @@ def _prefix_maps(table: pa.Table, name: str) -> pa.ChunkedArray:
 
 def rejection(batch: SubscriptionBatch, row: int, error: SardonyxError) -> DeadLetter:
     """The dead letter for a row of a batch that the core refused."""
-    letter = DeadLetter.of(error)
+    letter = DeadLetter.of(typography.add_hint(error, batch.table["query"][row].as_py()))
     return letter if batch.locate is None else dataclasses.replace(letter, source=batch.locate(row))
+
+
+def look_alikes(batch: SubscriptionBatch, refused: Container[int]) -> list[str]:
+    """Warnings about look-alike characters in the queries of a batch, but for those of the `refused` rows."""
+    found = ((row, reason) for row, reason in typography.suspects(batch.table) if row not in refused)
+    warnings = []
+    for row, reason in islice(found, _LOOK_ALIKES_TOLD):
+        name = batch.table["id" if "id" in batch.table.column_names else "subscription_id"][row].as_py()
+        warnings.append(may_miss(name, reason, None if batch.locate is None else batch.locate(row)))
+    if more := sum(1 for _ in found):
+        warnings.append(f"{more:,} more queries have typographic quotes, special spaces or unnormalised Unicode")
+    return warnings
+
+
+def may_miss(subscription_id: str, reason: str, place: str | None = None) -> str:
+    """The warning of a query with look-alike characters."""
+    return f"{'' if place is None else f'{place}: '}subscription {subscription_id!r} may miss documents: {reason}"
 
 
 def never_matching(subscription_id: str, reason: str, place: str | None = None) -> str:

@@ -1,0 +1,196 @@
+"""From the header and cells of a table, as people write them, to batches; for CSV, workbooks and Parquet."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+from pathlib import Path
+from typing import Any, TypeVar
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx.errors import InvalidFieldError, SubscriptionFileError
+from sardonyx.model import DeadLetter
+from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, from_table
+
+__all__ = [
+    "BATCH_ROWS",
+    "HEADER_ROWS",
+    "IGNORED_FIELDS",
+    "KNOWN_FIELDS",
+    "SERVICE_FIELDS",
+    "Header",
+    "as_cell",
+    "chunks",
+    "field_name",
+    "from_columns",
+    "from_rows",
+    "is_header",
+    "places",
+    "read_header",
+]
+
+_T = TypeVar("_T")
+
+SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds")
+"""What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
+IGNORED_FIELDS = frozenset(("description", "number", "changed_at", "match_count", "last_matched_at", "silence_told_at"))
+"""A comment, and the read-only fields of the service's responses."""
+_COLUMNS = ("id", *FIELDS)
+KNOWN_FIELDS = frozenset((*_COLUMNS, *SERVICE_FIELDS, *IGNORED_FIELDS))
+HEADER_ROWS = 100
+"""The header is among so many first rows."""
+BATCH_ROWS = 50_000
+_BATCH_BYTES = 16 << 20
+_MAX_COLUMNS = 16_384
+_IDS = {"id", "subscription_id"}
+_BY_LETTERS = {name.replace("_", ""): name for name in KNOWN_FIELDS}
+_SPACING = re.compile(r"[\s_.*:\-\ufeff\u200b]+")
+_MISSPELLED = 0.87
+"""How alike a name must be to a column to be taken for a slip (`difflib`): `steam` is, `language_id` is not."""
+
+
+def field_name(written: str) -> str:
+    """The field that a name stands for in any case or spacing, or else the name itself.
+
+    >>> field_name(" Subscription ID"), field_name("notifyEmpty"), field_name("Owner")
+    ('subscription_id', 'notify_empty', 'Owner')
+    """
+    return _BY_LETTERS.get(_SPACING.sub("", written).lower(), written)
+
+
+def is_header(cells: Sequence[str]) -> bool:
+    """Whether a row names an id column and a query column."""
+    names = set(map(field_name, cells[:_MAX_COLUMNS]))
+    return "query" in names and bool(names & _IDS)
+
+
+@dataclass(frozen=True, slots=True)
+class Header:
+    """The columns of a file."""
+
+    cells: Sequence[str]
+    """All names, as written."""
+    positions: dict[str, int]
+    """The position of each field that is read."""
+    warnings: tuple[str, ...]
+    """What is ignored and may be a mistake."""
+
+
+def read_header(
+    cells: Sequence[str], place: str, options: ReadOptions, *, title: str = "", strict: bool = True
+) -> Header:
+    """Map a header to fields; `title` is the first text above it.
+
+    Raises `SubscriptionFileError` for a missing or repeated column and, if `strict`, for one that looks misspelled:
+    ignoring `languge` would make filters of transformations.
+    """
+    if len(cells) > _MAX_COLUMNS:
+        raise SubscriptionFileError(f"{place}: more than {_MAX_COLUMNS:,} columns")
+    wanted = (*_COLUMNS, *SERVICE_FIELDS) if options.for_service else _COLUMNS
+    # Beside an exact name, another spelling of it is a column of the user's own.
+    exact = {*cells, *(_IDS if _IDS.intersection(cells) else ())}
+    positions: dict[str, int] = {}
+    ignored = []
+    for position, cell in enumerate(cells):
+        name = field_name(cell)
+        if name in wanted and (name == cell or name not in exact):
+            if positions.setdefault(name, position) != position:
+                raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
+        elif cell.strip() and name not in IGNORED_FIELDS:
+            if strict and (meant := get_close_matches(cell, _COLUMNS, 1, _MISSPELLED)):
+                raise SubscriptionFileError(f"{place}: there is no column {cell!r}; did you mean {meant[0]!r}?")
+            if options.for_service or (strict and get_close_matches(cell.strip().lower(), _COLUMNS, 1, _MISSPELLED)):
+                ignored.append(cell)
+    if not is_header(list(positions)):
+        missing = "'subscription_id' or 'id'" if "query" in positions else "'query'"
+        raise SubscriptionFileError(f"{place}: there must be one column {missing}; the columns are {_listed(cells)}")
+    warnings = [f"{place}: these columns are ignored: {_listed(ignored)}"] if ignored else []
+    if title:
+        warnings.append(f"{place}: the rows above this header are skipped, starting with {title[:60]!r}")
+    return Header(cells, positions, tuple(warnings))
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(repr(name[:60]) for name in names[:20]) + (", ..." if len(names) > 20 else "") or "none"
+
+
+def as_cell(value: object) -> str:
+    """A value as a CSV file would hold it: text as it is, None as empty, anything else as JSON."""
+    if value is None or isinstance(value, str):
+        return value or ""
+    return json.dumps(value, separators=(",", ":"), default=str)
+
+
+def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Callable[[int], str]) -> SubscriptionBatch:
+    """A batch from a table whose columns are named by field. Raises `SubscriptionFileError`."""
+    if "language" in table.column_names and pa.types.is_string(table["language"].type):
+        languages = pc.ascii_lower(pc.ascii_trim_whitespace(table["language"]))
+        table = table.set_column(table.column_names.index("language"), "language", languages)
+    try:
+        rows = from_table(table, options.defaults, locate).table
+    except InvalidFieldError as error:
+        raise SubscriptionFileError(f"{path}: {error.message}") from None
+    for name in SERVICE_FIELDS:
+        if name in table.column_names:
+            column: Any = table[name]
+            if pa.types.is_nested(column.type):
+                column = pa.array(map(as_cell, column.to_pylist()), pa.string())
+            elif pa.types.is_temporal(column.type):
+                raise SubscriptionFileError(f"{path}: column {name!r} has type {column.type}; use numbers or text")
+            rows = rows.append_column(name, pc.fill_null(column.cast(pa.string()), ""))
+    return SubscriptionBatch(rows, locate=locate)
+
+
+def chunks(sized: Iterable[tuple[_T, int]], path: Path, options: ReadOptions) -> Iterator[list[_T]]:
+    """Group rows, each given with its size, into lists that bound memory; enforces the limits on the way."""
+    chunk: list[_T] = []
+    total = start = 0
+    for rows, (row, size) in enumerate(sized, 1):
+        chunk.append(row)
+        total += size
+        if options.limits is not None:
+            options.check(path, rows=rows, size=total, row_size=size)
+        if len(chunk) == BATCH_ROWS or total - start > _BATCH_BYTES:
+            yield chunk
+            chunk, start = [], total
+    if chunk:
+        yield chunk
+
+
+def places(prefix: str, lines: Sequence[int]) -> Callable[[int], str]:
+    """The `locate` of a batch whose rows start on these lines."""
+    compact = pa.array(lines, pa.int64())
+    return lambda row: f"{prefix}:{compact[row].as_py()}"
+
+
+def from_rows(
+    rows: Iterable[tuple[int, list[str]]], header: Header, path: Path, prefix: str, options: ReadOptions
+) -> Iterator[SubscriptionBatch]:
+    """Batches from rows of cells, each with its line. Blank rows and repeated headers are skipped."""
+    width = len(header.cells)
+    named = max(position for position, cell in enumerate(header.cells, 1) if cell.strip())
+    query = header.positions["query"]
+    for chunk in chunks(((row, sum(map(len, row[1])) + len(row[1])) for row in rows), path, options):
+        kept, lines, letters = [], [], []
+        for line, cells in chunk:
+            if not any(map(str.strip, cells)):
+                continue
+            if len(cells) < named or any(cells[width:]):
+                message = f"{len(cells)} values where the header has {width}"
+                if len(cells) > width:
+                    message += "; put values that contain the delimiter in double quotes"
+                letters.append(DeadLetter(kind="invalid_field", message=message, source=f"{prefix}:{line}"))
+            elif cells[query] != header.cells[query] or not is_header(cells):
+                kept.append(cells)
+                lines.append(line)
+        columns = {
+            name: pa.array([cells[position] or None for cells in kept], pa.string())
+            for name, position in header.positions.items()
+        }
+        yield replace(from_columns(pa.table(columns), path, options, places(prefix, lines)), refused=tuple(letters))

@@ -1,0 +1,54 @@
+"""What the reader of a subscription file is told besides its path."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from sardonyx.errors import SubscriptionFileError
+from sardonyx.subscriptions.tabular import Defaults
+
+__all__ = ["TOO_LARGE", "FileLimits", "ReadOptions"]
+
+TOO_LARGE = "too_large"
+"""The kind of the `SubscriptionFileError` for a file beyond its limits."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileLimits:
+    """Bounds on a file that is not trusted."""
+
+    rows: int
+    """Rows, or lines of a line-based format."""
+    size: int
+    """Bytes after decompression, and after expanding aliases, dictionaries and shared strings."""
+    row_size: int
+    """Bytes of one row."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReadOptions:
+    """How one file is read."""
+
+    defaults: Defaults | None = None
+    """What rows get where they say nothing."""
+    within: str = ""
+    """The file's path within the folder that is read, for ids that the reader makes itself."""
+    for_service: bool = False
+    """Whether batches keep `SERVICE_FIELDS`, and every ignored column gets a warning."""
+    charset: str | None = None
+    """The declared encoding, for text that is not Unicode."""
+    limits: FileLimits | None = None
+    """None for the user's own files."""
+
+    def check(self, path: Path, *, rows: int = 0, size: int = 0, row_size: int = 0) -> None:
+        """Raise `SubscriptionFileError` of the kind `TOO_LARGE` if a figure exceeds its limit."""
+        limits = self.limits
+        if limits is None:
+            return
+        if rows > limits.rows:
+            raise SubscriptionFileError(f"{path}: more than {limits.rows:,} rows", kind=TOO_LARGE)
+        if size > limits.size:
+            raise SubscriptionFileError(f"{path}: more than {limits.size:,} bytes when unpacked", kind=TOO_LARGE)
+        if row_size > limits.row_size:
+            raise SubscriptionFileError(f"{path}: a row has more than {limits.row_size:,} bytes", kind=TOO_LARGE)

@@ -1,0 +1,95 @@
+"""From the objects of JSON and YAML files to batches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+
+from sardonyx.errors import InvalidFieldError, SubscriptionError, SubscriptionFileError
+from sardonyx.model import DeadLetter, is_unicode
+from sardonyx.subscriptions import columns, tabular
+from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch
+
+__all__ = ["Record", "from_document", "from_objects"]
+
+Record = tuple[tuple[int, object], int]
+"""The line and value of an object (or the error that stands for it), and its size."""
+
+_PLAIN = frozenset(("id", *tabular.FIELDS))
+
+
+def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
+    """Batches of objects; one with an unknown field is refused."""
+    has_warned = False
+    for chunk in columns.chunks(records, path, options):
+        accepted, lines, extras, letters = [], [], [], []
+        for line, value in chunk:
+            extra = None
+            try:
+                if isinstance(value, dict):
+                    if not _PLAIN.issuperset(value):
+                        value, extra = _split(value)
+                elif isinstance(value, InvalidFieldError):
+                    raise value
+                accepted.append(tabular.check(tabular.subscription_of(value)))
+            except SubscriptionError as error:
+                letters.append(DeadLetter.of(error, source=f"{path}:{line}"))
+                continue
+            lines.append(line)
+            extras.append(extra)
+        table = tabular.apply_defaults(tabular.table_of(accepted), options.defaults)
+        if options.for_service:
+            for name in columns.SERVICE_FIELDS:
+                cells = [extra.get(name) if extra else None for extra in extras]
+                table = table.append_column(name, pa.array(cells, pa.string()))
+        elif not has_warned and (used := {name for extra in extras if extra for name in extra if extra[name]}):
+            has_warned = True
+            yield from tabular.notices(f"{path}: only the service uses {', '.join(sorted(used))}; ignored here")
+        yield SubscriptionBatch(table, tuple(letters), columns.places(str(path), lines))
+
+
+def _split(value: dict[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:
+    """The fields of the subscription, and those of the service as text."""
+    fields, extra = {}, {}
+    for written, item in value.items():
+        name = written if written in columns.KNOWN_FIELDS else columns.field_name(written)
+        if name in fields or name in extra:
+            raise InvalidFieldError(f"the field {name!r} occurs twice")
+        if name in columns.SERVICE_FIELDS:
+            extra[name] = columns.as_cell(item)
+            if not is_unicode(extra[name]):
+                raise InvalidFieldError(f"{name} must be text without lone surrogates")
+        elif name not in columns.IGNORED_FIELDS:
+            fields[name] = item
+    return fields, extra
+
+
+def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
+    """Batches of a file's top-level entries: `subscriptions`, an iterator of records, and `namespaces` for all."""
+    defaults = options.defaults or Defaults()
+    seen = set()
+    batches = None
+    for name, value in entries:
+        if name in seen:
+            raise SubscriptionFileError(f"{path}: {name!r} occurs twice")
+        seen.add(name)
+        if name == "namespaces":
+            if not tabular.is_prefix_map(value):
+                raise SubscriptionFileError(f"{path}: 'namespaces' must map prefixes to URIs or lists of URIs")
+            defaults = replace(defaults, namespaces={**(defaults.namespaces or {}), **value})
+        elif name != "subscriptions":
+            raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside 'subscriptions'")
+        elif isinstance(value, Iterator):
+            # The namespaces may still follow.
+            batches = list(from_objects(value, path, replace(options, defaults=None)))
+    if batches is None:
+        raise SubscriptionFileError(f"{path}: there must be a list of subscriptions")
+    sharing = sum(batch.table["namespaces"].null_count for batch in batches)
+    options.check(path, size=sharing * len(columns.as_cell(defaults.namespaces)))
+    for batch in batches:
+        yield replace(batch, table=tabular.apply_defaults(batch.table, defaults))

@@ -1,0 +1,114 @@
+"""The content of a subscription file as UTF-8, whatever its compression and encoding."""
+
+from __future__ import annotations
+
+import codecs
+import gzip
+import io
+import json
+import re
+import zlib
+from collections.abc import Generator
+from contextlib import closing
+from pathlib import Path
+
+from sardonyx.errors import SubscriptionFileError
+from sardonyx.subscriptions.options import ReadOptions
+
+__all__ = ["HEAD_BYTES", "head", "load", "with_line_feeds"]
+
+HEAD_BYTES = 1 << 18
+"""How much of a file's start decides what it is."""
+_MULTIBYTE = re.compile(rb"[\xc2-\xde][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}")
+"""Characters of UTF-8; without the lead byte DF, since ß before a quote is ordinary Windows-1252."""
+_WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+
+
+def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[bytes, tuple[str, ...]]:
+    """Valid UTF-8 without a byte order mark, and a warning if the encoding was guessed.
+
+    With `by_line` the limits on rows apply to lines. Raises `SubscriptionFileError`.
+    """
+    if options.limits is not None:
+        _measure(path, options, by_line)
+    whole = io.BytesIO()
+    whole.writelines(_blocks(path))
+    data = whole.getvalue()
+    if data.startswith(_WORKBOOKS):
+        raise SubscriptionFileError(f"{path}: a workbook or an archive, not text; a workbook's name must end in .xlsx")
+    encoding = json.detect_encoding(data)  # by the byte order mark, or by where the zero bytes are
+    if not encoding.startswith("utf-8"):
+        return _recoded(data, encoding, path, f"not {encoding.upper()}"), ()
+    data = data.removeprefix(codecs.BOM_UTF8)
+    at = _first_invalid(data)
+    if at is None:
+        return data, ()
+    place = f"{path}:{_line(data[:at])}"
+    if encoding == "utf-8" and options.charset is not None:
+        return _recoded(data, options.charset, path, f"not {options.charset}"), ()
+    if encoding == "utf-8-sig" or _MULTIBYTE.search(data):
+        raise SubscriptionFileError(f"{place}: not UTF-8, though other parts of the file are; save all of it as UTF-8")
+    recoded = _recoded(data, "cp1252", path, "not UTF-8, UTF-16 or Windows-1252")
+    sample = data[max(0, at - 10) : at + 10].decode("cp1252")
+    return recoded, (f"{place}: not UTF-8, so read as Windows-1252 ({sample!r}); save the file as UTF-8 to be sure",)
+
+
+def head(path: Path) -> str:
+    """The start of a file's text, with undecodable bytes replaced. Raises `SubscriptionFileError`."""
+    with closing(_blocks(path)) as blocks:
+        data = next(blocks, b"")
+    return data.decode(json.detect_encoding(data), "replace")
+
+
+def with_line_feeds(data: bytes) -> bytes:
+    """Text whose lines all end in LF. CR CR LF, which text mode on Windows makes of CR LF, is one line end."""
+    if b"\r" not in data:
+        return data
+    return data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+
+
+def _blocks(path: Path) -> Generator[bytes]:
+    try:
+        with (gzip.open if path.suffix.lower() == ".gz" else open)(path, "rb") as file:
+            while block := file.read(HEAD_BYTES):
+                yield block
+    except (OSError, EOFError, zlib.error) as error:
+        raise SubscriptionFileError(f"{path}: {error}") from None
+
+
+def _measure(path: Path, options: ReadOptions, by_line: bool) -> None:
+    """Enforce the limits in constant memory, before the file is loaded."""
+    size = feeds = returns = line = 0
+    with closing(_blocks(path)) as blocks:
+        for block in blocks:
+            size += len(block)
+            if by_line:
+                feeds, returns = feeds + block.count(b"\n"), returns + block.count(b"\r")
+                end = max(block.rfind(b"\n"), block.rfind(b"\r"))
+                line = line + len(block) if end < 0 else len(block) - end - 1
+            options.check(path, rows=max(feeds, returns) - 1, size=size, row_size=line)  # one may be a header
+
+
+def _first_invalid(data: bytes) -> int | None:
+    """The offset of the first byte that is not UTF-8; by blocks, since a `str` takes up to four times the memory."""
+    at = 0
+    while at < len(data):
+        try:
+            at += codecs.utf_8_decode(data[at : at + HEAD_BYTES], None, at + HEAD_BYTES >= len(data))[1]
+        except UnicodeDecodeError as error:
+            return at + error.start
+    return None
+
+
+def _recoded(data: bytes, encoding: str, path: Path, fault: str) -> bytes:
+    try:
+        return data.decode(encoding).encode()
+    except UnicodeDecodeError as error:
+        line = _line(data[: error.start].decode(encoding, "replace").encode())
+        raise SubscriptionFileError(f"{path}:{line}: {fault}: {error.reason}; save the file as UTF-8") from None
+    except (LookupError, ValueError):
+        raise SubscriptionFileError(f"{path}: the charset {encoding!r} is not supported; use UTF-8") from None
+
+
+def _line(before: bytes) -> int:
+    return with_line_feeds(before).count(b"\n") + 1

@@ -1,0 +1,150 @@
+"""YAML files, read from parser events: no tree of the whole file is built, and depth and aliases are bounded."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from sardonyx.errors import SubscriptionFileError
+from sardonyx.subscriptions import columns, text
+from sardonyx.subscriptions.options import ReadOptions
+from sardonyx.subscriptions.records import Record, from_document
+from sardonyx.subscriptions.tabular import FLAGS, SubscriptionBatch, notices
+
+__all__ = ["read_yaml"]
+
+_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_DEPTH = 16
+"""Deeper than any field goes, GeoJSON included."""
+_ALIAS_BYTES = 64 << 20
+"""What the aliases of one subscription may expand to, even in a trusted file."""
+_NULLS = frozenset(("", "~", "null", "Null", "NULL"))
+_BOOLEANS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+
+
+def read_yaml(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
+    """`.yaml`: a list of subscriptions, or a mapping with `subscriptions` and optionally `namespaces` for all of them.
+
+    Scalars count as written (`id: 007` is "007"), `null` and `~` as absent.
+    """
+    data, warnings = text.load(path, options, by_line=False)
+    yield from notices(*warnings)
+    try:
+        yield from from_document(_Parser(data, path, options).entries(), path, options)
+    except yaml.MarkedYAMLError as error:
+        line = "" if error.problem_mark is None else f":{error.problem_mark.line + 1}"
+        context = "" if error.context_mark is None else f" ({error.context} from line {error.context_mark.line + 1})"
+        raise SubscriptionFileError(f"{path}{line}: not valid YAML: {error.problem}{context}") from None
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        raise SubscriptionFileError(f"{path}: {error}") from None
+
+
+class _Parser:
+    def __init__(self, data: bytes, path: Path, options: ReadOptions) -> None:
+        self._next = _LOADER(data).get_event
+        self._path, self._options = path, options
+        self._anchors: dict[str, tuple[Any, int] | None] = {}
+        """Value and expanded size; None while it is being read."""
+        self._size = 0
+        """The expanded size of the current subscription."""
+
+    def entries(self) -> Iterator[tuple[str, Any]]:
+        """The entries for `from_document`."""
+        self._next()
+        if isinstance(self._next(), yaml.StreamEndEvent):
+            return
+        root = self._next()
+        if isinstance(root, yaml.SequenceStartEvent):
+            yield "subscriptions", self._records()
+        elif isinstance(root, yaml.MappingStartEvent):
+            for key in self._children():
+                name, event = self._key(key), self._next()
+                is_list = name == "subscriptions" and isinstance(event, yaml.SequenceStartEvent)
+                yield name, self._records() if is_list else self._value(event, 0)
+        self._next()
+        if not isinstance(event := self._next(), yaml.StreamEndEvent):
+            raise self._error(event, "a second YAML document; put all subscriptions in one list")
+
+    def _children(self) -> Iterator[Any]:
+        while not isinstance(event := self._next(), yaml.CollectionEndEvent):
+            yield event
+
+    def _records(self) -> Iterator[Record]:
+        for event in self._children():
+            self._size = 0
+            value = self._value(event, 0)
+            if isinstance(value, dict):
+                value = {name: _typed(name, item) for name, item in value.items()}
+            yield (event.start_mark.line + 1, value), self._size
+
+    def _key(self, event: Any) -> str:
+        key = self._value(event, _DEPTH) if isinstance(event, yaml.ScalarEvent | yaml.AliasEvent) else None
+        key = getattr(event, "value", key)
+        if not isinstance(key, str):
+            raise self._error(event, "a key must be a plain word")
+        return key
+
+    def _value(self, event: Any, depth: int) -> Any:
+        """The value that starts with an event, with scalars as their text."""
+        before = self._size
+        value: Any
+        if isinstance(event, yaml.AliasEvent):
+            return self._alias(event)
+        if isinstance(event, yaml.ScalarEvent):
+            is_null = event.value in _NULLS if event.implicit[0] else event.tag == "tag:yaml.org,2002:null"
+            value = None if is_null else event.value
+            self._size += len(event.value.encode())
+        elif depth >= _DEPTH:
+            raise self._error(event, "nested too deeply")
+        else:
+            if event.anchor is not None:
+                self._anchors[event.anchor] = None
+            if isinstance(event, yaml.SequenceStartEvent):
+                value = [self._value(child, depth + 1) for child in self._children()]
+            else:
+                value = {}
+                for key in self._children():
+                    if (name := self._key(key)) in value:
+                        raise self._error(key, f"{name!r} occurs twice")
+                    value[name] = self._value(self._next(), depth + 1)
+        self._size += 4  # what quotes, brackets and commas take in JSON
+        self._options.check(self._path, row_size=self._size)
+        if event.anchor is not None:
+            self._anchors[event.anchor] = value, self._size - before
+        return value
+
+    def _alias(self, event: Any) -> Any:
+        if event.anchor not in self._anchors:
+            raise self._error(event, f"there is no anchor {event.anchor!r}; put a query that starts with * in quotes")
+        found = self._anchors[event.anchor]
+        if found is None or self._size + found[1] > _ALIAS_BYTES:
+            raise self._error(event, "aliases are nested too deeply")
+        self._size += found[1]
+        self._options.check(self._path, row_size=self._size)
+        return found[0]
+
+    def _error(self, event: Any, reason: str) -> SubscriptionFileError:
+        return SubscriptionFileError(f"{self._path}:{event.start_mark.line + 1}: {reason}")
+
+
+def _typed(written: str, value: Any) -> Any:
+    """Booleans and numbers where a subscription can hold them."""
+    name = written if written in columns.KNOWN_FIELDS else columns.field_name(written)
+    if name in FLAGS and isinstance(value, str):
+        return _BOOLEANS.get(value.lower(), value)
+    return _with_numbers(value, False) if name == "area" else value
+
+
+def _with_numbers(value: Any, is_coordinate: bool) -> Any:
+    if isinstance(value, dict):
+        return {name: _with_numbers(item, name in ("coordinates", "bbox")) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_with_numbers(item, is_coordinate) for item in value]
+    try:
+        return float(value) if is_coordinate and math.isfinite(float(value)) else value
+    except (TypeError, ValueError):
+        return value
