@@ -113,7 +113,11 @@ def test_ids_of_a_text_file_are_its_lines(end: str, encoding: str, tmp_path: Pat
     ("name", "content", "message"),
     [
         ("s.csv", b"id,query\n1,/\xc3\xa9\n2,/\xe9\n", ":3: not UTF-8, though other parts"),
-        ("s.csv", "sep=;\nName;Query\n", ":2: there must be one column 'subscription_id' or 'id'; the columns are 'Name'"),
+        (
+            "s.csv",
+            "sep=;\nName;Query\n",
+            ":2: there must be one column 'subscription_id' or 'id'; the columns are 'Name'",
+        ),
         ("s.csv", 'title\nid;query\n1;"/a\n', ":3: unexpected end of data"),
         ("s.csv", "ID,Query,QUERY\n", ":1: there must be one column 'query'"),
         ("s.json", '[\n{"id": 1, "query": "/a"},\n{"id": 2,\n "query" "/a"}]', ":4: not valid JSON"),

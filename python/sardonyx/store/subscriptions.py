@@ -126,7 +126,7 @@ class Registration:
         self._refused += given.refused
         for row, error in errors.items():
             self._refuse(batch, row, error)
-        self._warnings += given.warnings
+        self._warnings += (*given.warnings, *tabular.look_alikes(batch, errors))
         for row, reason in index.never_matching(ids):
             place = None if batch.locate is None else batch.locate(row)
             self._warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))

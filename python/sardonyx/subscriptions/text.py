@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import codecs
-import gzip
 import io
 import json
 import re
-import zlib
 from collections.abc import Generator
 from contextlib import closing
 from pathlib import Path
 
-from sardonyx.errors import SubscriptionFileError
+from sardonyx.errors import DocumentError, SubscriptionFileError
+from sardonyx.inputs import containers
+from sardonyx.inputs.compression import decompress
+from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.subscriptions.options import ReadOptions
 
 __all__ = ["HEAD_BYTES", "head", "load", "with_line_feeds"]
@@ -21,7 +22,7 @@ HEAD_BYTES = 1 << 18
 """How much of a file's start decides what it is."""
 _MULTIBYTE = re.compile(rb"[\xc2-\xde][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}")
 """Characters of UTF-8; without the lead byte DF, since ß before a quote is ordinary Windows-1252."""
-_WORKBOOKS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+_XLS_START = b"\xd0\xcf\x11\xe0"
 
 
 def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[bytes, tuple[str, ...]]:
@@ -34,8 +35,6 @@ def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[byt
     whole = io.BytesIO()
     whole.writelines(_blocks(path))
     data = whole.getvalue()
-    if data.startswith(_WORKBOOKS):
-        raise SubscriptionFileError(f"{path}: a workbook or an archive, not text; a workbook's name must end in .xlsx")
     encoding = json.detect_encoding(data)  # by the byte order mark, or by where the zero bytes are
     if not encoding.startswith("utf-8"):
         return _recoded(data, encoding, path, f"not {encoding.upper()}"), ()
@@ -69,10 +68,16 @@ def with_line_feeds(data: bytes) -> bytes:
 
 def _blocks(path: Path) -> Generator[bytes]:
     try:
-        with (gzip.open if path.suffix.lower() == ".gz" else open)(path, "rb") as file:
-            while block := file.read(HEAD_BYTES):
-                yield block
-    except (OSError, EOFError, zlib.error) as error:
+        with open(path, "rb") as file:
+            content = Stream(chunks(file.read, HEAD_BYTES))
+            start = content.peek(containers.HEAD_BYTES)
+            packing = containers.container_format(start) or ("gzip" if path.suffix.lower() == ".gz" else None)
+            if packing in ("zip", "tar") or start.startswith(_XLS_START):
+                raise SubscriptionFileError(f"{path}: a workbook or an archive, not text; save it as .xlsx or .csv")
+            if packing is not None:
+                content = Stream(decompress(packing, content))
+            yield from chunks(content.read_fully, HEAD_BYTES)
+    except (OSError, DocumentError) as error:
         raise SubscriptionFileError(f"{path}: {error}") from None
 
 

@@ -288,6 +288,7 @@ class ExplanationState(Model):
     parts: list[PartState] = Field(description="Its parts, outer ones before their inner ones.")
     result: str | None = Field(description="What a transformation makes of the document.")
     error: str | None = Field(description="Why it could not be evaluated.")
+    hints: list[str] = Field(default=[], description="Look-alike characters that may be why it does not match.")
 
 
 class Test(Model):

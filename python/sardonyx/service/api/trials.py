@@ -40,6 +40,7 @@ def router(service: Service) -> APIRouter:
             ],
             "result": said.result,
             "error": said.error,
+            "hints": said.hints,
         }  # fmt: skip
 
     @routes.post(
