@@ -58,10 +58,10 @@ def test_files_are_checked_together() -> None:
     )
 
 
-@pytest.mark.parametrize("arguments", [(), ("nowhere.txt",), ("broken.yaml",), ("other.json",)])
+@pytest.mark.parametrize("arguments", [(), ("nowhere.txt",), ("broken.yaml",), ("other.toml",)])
 def test_what_can_not_be_read(arguments: tuple[str, ...]) -> None:
     Path("broken.yaml").write_text("- id: [\n")
-    Path("other.json").write_text("[]")
+    Path("other.toml").write_text("[]")
     result = check(*arguments)
     assert (result.stdout, result.exit_code) == ("", codes.FAILED)
     assert result.stderr

@@ -134,7 +134,8 @@ def test_errors_name_cause_and_line(name: str, content: str | bytes, message: st
 
 def test_exact_column_names_win(tmp_path: Path) -> None:
     path = write(tmp_path / "s.csv", "Subscription ID,id,QUERY,query\nbilling-7,1,all trips,/trip\n")
-    assert Broker.open(path).match(DOCUMENT) == ["1"]
+    with pytest.warns(UserWarning, match="ignored: 'Subscription ID', 'QUERY'"):
+        assert Broker.open(path).match(DOCUMENT) == ["1"]
 
 
 def test_spaces_around_a_stream_get_a_warning(tmp_path: Path) -> None:

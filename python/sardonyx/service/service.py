@@ -6,9 +6,10 @@ import asyncio
 import errno
 import hashlib
 import logging
+import os
 import shutil
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import datetime, timedelta
 from functools import cache
 from typing import Any
@@ -37,6 +38,7 @@ from sardonyx.service.delivery.log import Log
 from sardonyx.service.formats.intake import Intake
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References
+from sardonyx.service.imports import with_options
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
 from sardonyx.service.settings import ServiceSettings
@@ -51,6 +53,7 @@ from sardonyx.store.opening import open_store
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
+from sardonyx.subscriptions import read
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Service"]
@@ -261,12 +264,18 @@ class Service(Queries):
         wishes: Wishes | None = None,
         delay: timedelta | None = None,
         defaults: Defaults | None = None,
+        *,
+        max_refused: int | None = None,
     ) -> RegisterReport:
         """Register many subscriptions, from everything that `Broker.register_many` takes; publishing goes on meanwhile.
 
-        Those that are refused are in the report, and stop nothing.
+        Those that are refused are in the report, and stop nothing, unless they are more than `max_refused`: that
+        raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
         """
-        report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS)
+        if isinstance(subscriptions, str | os.PathLike):
+            shared = {"delay_seconds": delay, **asdict(wishes or Wishes())}
+            subscriptions = with_options(read(subscriptions, defaults, for_service=True), self.store, shared)
+        report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self._refresh(True)
         return replace(report, warnings=(*report.warnings, *self.population.update_database()))
 

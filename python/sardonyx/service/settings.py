@@ -82,6 +82,16 @@ class RequestLimits(Settings, frozen=True):
     )
     body_bytes: int = Field(default=8 * 2**20, ge=1024, description="Size of a JSON or form body.")
     import_bytes: int = Field(default=4 * 2**30, ge=1, description="Size of an uploaded file of subscriptions.")
+    import_unpacked_bytes: int = Field(
+        default=2**30, ge=1, description="Size of an import after decompression and expansion of shared values."
+    )
+    import_ratio: int = Field(
+        default=200, ge=1, description="How many times its uploaded size an import may unpack to, beyond 32 MiB."
+    )
+    import_rows: int = Field(default=5_000_000, ge=1, description="Rows of an import; in CSV and JSON lines, lines.")
+    import_refusals: int = Field(
+        default=250_000, ge=0, description="Invalid or duplicate rows of an import; beyond it, nothing is registered."
+    )
     buffered_bytes: int = Field(
         default=256 * 2**20, ge=1, description="Memory for the bodies of all requests in progress; beyond it, 429."
     )

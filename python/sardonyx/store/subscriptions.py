@@ -20,7 +20,7 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
-from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, from_core
+from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, SubscriptionFileError, from_core
 from sardonyx.model import DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
 from sardonyx.store import bulk, notifications, tables
@@ -35,10 +35,10 @@ from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
 _LONGEST_DELAY = timedelta(days=36_500)
 """Dates end in the year 9999."""
 _MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10}
-_OPTIONS = pa.schema({"endpoint": pa.string(), "area": pa.string(), **dict.fromkeys(_MAX_SECONDS, pa.float64())})
+OPTIONS = pa.schema({"endpoint": pa.string(), "area": pa.string(), **dict.fromkeys(_MAX_SECONDS, pa.float64())})
 """The optional columns of a row; where one is null or absent, the value of the whole call applies."""
-_COLUMNS = (*FIELDS, *_OPTIONS.names)
-_STAGED = pa.schema([*tabular.SCHEMA, *_OPTIONS, ("batch", pa.int64()), ("row", pa.int64())])
+_COLUMNS = (*FIELDS, *OPTIONS.names)
+_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
 
 _subscription = tables.subscription.c
@@ -97,6 +97,7 @@ class Registration:
         defaults: Defaults | None = None,
         part_rows: int | None = None,
         on_progress: Callable[[int], None] | None = None,
+        max_refused: int | None = None,
     ) -> RegisterReport:
         """Validate all, then write them. Raises `InvalidFieldError` if the endpoint of the whole call is missing."""
         started, total = time.perf_counter(), 0
@@ -106,8 +107,12 @@ class Registration:
                 for given in batches_of(subscriptions, defaults, ROWS):
                     staged.write_table(self._validate(given), part_rows)
                     total += given.table.num_rows + len(given.refused)
+                    self._check_refused(max_refused)
                     if on_progress is not None:
                         on_progress(total)
+            if max_refused is not None and total > max_refused:
+                ids = pa.chunked_array([chunk for batch in self._batches for chunk in batch.ids.chunks], pa.string())
+                self._check_refused(max_refused, len(ids) - len(ids.unique()))
             file.seek(0)
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write([part]) for part in reader] if part_rows else []
@@ -115,6 +120,12 @@ class Registration:
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
+
+    def _check_refused(self, most: int | None, duplicates: int = 0) -> None:
+        """Bound the memory that dead letters take."""
+        if most is not None and max(len(self._refused), duplicates) > most:
+            cause = "repeat an id" if duplicates > most else f"are invalid, the first: {self._refused[0]}"
+            raise SubscriptionFileError(f"nothing is registered, because more than {most:,} rows {cause}")
 
     def _validate(self, given: SubscriptionBatch) -> pa.Table:
         """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
@@ -142,7 +153,7 @@ class Registration:
         for stream, prefixes in self._policy.namespaces.items():
             default = pc.if_else(pc.equal(fields["stream"], stream), json.dumps(dict(prefixes)), None)
             columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
-        for name, type_ in zip(_OPTIONS.names, _OPTIONS.types, strict=True):
+        for name, type_ in zip(OPTIONS.names, OPTIONS.types, strict=True):
             is_given = self._policy.row_options and name in given.column_names
             columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)
         return pa.table(columns)
@@ -197,6 +208,19 @@ class Registration:
             for stored in as_tables(connection, joins.order_by(_subscription.version), tabular.SCHEMA):
                 index.register(stored)
             yield from _compile(index, table)
+
+
+def stored_options(database: Database, names: Iterable[str | None]) -> dict[str, dict[str, Any]]:
+    """By id, the stream and the `OPTIONS` of those of these subscriptions that exist, without the null ones."""
+    wanted, fields = list({name for name in names if name and is_storable(name)}), ("stream", *OPTIONS.names)
+    key = _subscription.subscription_id
+    query = sa.select(key, *(_subscription[name] for name in fields)).where(key.in_(sa.bindparam("ids")))
+    with database.reading() as connection:
+        return {
+            row[0]: {name: value for name, value in zip(fields, row[1:], strict=True) if value is not None}
+            for start in range(0, len(wanted), 1000)
+            for row in connection.execute(query, {"ids": wanted[start : start + 1000]}).all()
+        }
 
 
 def unregister(database: Database, names: Sequence[str]) -> list[str]:
@@ -262,7 +286,7 @@ def _upsert(
     connection: sa.Connection, incoming: sa.TableClause, table: pa.Table, version: int, options: Mapping[str, Any]
 ) -> None:
     """Write staged rows with distinct ids; `options` apply where they have none."""
-    table = table.select([*FIELDS, *(name for name in _OPTIONS.names if table[name].null_count < table.num_rows)])
+    table = table.select([*FIELDS, *(name for name in OPTIONS.names if table[name].null_count < table.num_rows)])
     bulk.append(connection.connection.driver_connection, incoming.name, table, incoming.schema)
     insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
     _keep_delayed(connection, version, tables.subscription.c.subscription_id.in_(sa.select(incoming.c.subscription_id)))

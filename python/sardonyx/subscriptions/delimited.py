@@ -88,7 +88,9 @@ def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
             raise SubscriptionFileError(f"{path}:{layout.end_line + reader.line_num}: {error}") from None
     table = None if layout.is_padded else _regular_table(data, layout, header)
     if table is None:
-        yield from columns.from_rows(_rows(data, layout), header, path, str(path), options)
+        batches = columns.from_rows(_rows(data, layout), header, path, str(path), options)
+        # A broker registers batches as they come, and a file that fails must leave it unchanged.
+        yield from batches if options.for_service else list(batches)
         return
     # Only refusals and warnings need lines, so they are counted when first asked for.
     places = cache(lambda: columns.places(str(path), [line for line, cells in _rows(data, layout) if cells]))

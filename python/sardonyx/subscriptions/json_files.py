@@ -19,6 +19,7 @@ __all__ = ["has_subscriptions", "read_json", "read_jsonl"]
 
 _SPACE = re.compile(r"[ \t\n]*")
 _WINDOW = 1 << 16
+_SNIFFED_BYTES = 8 << 20
 
 
 def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -60,7 +61,7 @@ def read_json(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
 
 def has_subscriptions(path: Path) -> bool:
     """Whether the first object of a file has an id, a query in a string, and no unknown field."""
-    for name, records in _Scanner(text.head(path).encode(), path, ReadOptions()).entries():
+    for name, records in _Scanner(text.head(path, _SNIFFED_BYTES).encode(), path, ReadOptions()).entries():
         if name == "subscriptions" and isinstance(records, Iterator):
             for (_, first), _ in records:
                 fields = {columns.field_name(key): first[key] for key in first} if isinstance(first, dict) else {}

@@ -4,25 +4,33 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions.tabular import Defaults
 
-__all__ = ["TOO_LARGE", "FileLimits", "ReadOptions"]
+__all__ = ["TOO_LARGE", "FileLimits", "Limit", "ReadOptions"]
 
 TOO_LARGE = "too_large"
 """The kind of the `SubscriptionFileError` for a file beyond its limits."""
+
+
+class Limit(NamedTuple):
+    """A maximum, and the setting that raises it."""
+
+    most: int
+    setting: str
 
 
 @dataclass(frozen=True, slots=True)
 class FileLimits:
     """Bounds on a file that is not trusted."""
 
-    rows: int
+    rows: Limit
     """Rows, or lines of a line-based format."""
-    size: int
+    size: Limit
     """Bytes after decompression, and after expanding aliases, dictionaries and shared strings."""
-    row_size: int
+    row_size: Limit
     """Bytes of one row."""
 
 
@@ -46,9 +54,13 @@ class ReadOptions:
         limits = self.limits
         if limits is None:
             return
-        if rows > limits.rows:
-            raise SubscriptionFileError(f"{path}: more than {limits.rows:,} rows", kind=TOO_LARGE)
-        if size > limits.size:
-            raise SubscriptionFileError(f"{path}: more than {limits.size:,} bytes when unpacked", kind=TOO_LARGE)
-        if row_size > limits.row_size:
-            raise SubscriptionFileError(f"{path}: a row has more than {limits.row_size:,} bytes", kind=TOO_LARGE)
+        if rows > limits.rows.most:
+            raise _exceeded(path, limits.rows, "rows; split the file")
+        if size > limits.size.most:
+            raise _exceeded(path, limits.size, "bytes when unpacked; split the file")
+        if row_size > limits.row_size.most:
+            raise _exceeded(path, limits.row_size, "bytes in one row; shorten it")
+
+
+def _exceeded(path: Path, limit: Limit, what: str) -> SubscriptionFileError:
+    return SubscriptionFileError(f"{path}: more than {limit.most:,} {what}, or raise {limit.setting}", kind=TOO_LARGE)

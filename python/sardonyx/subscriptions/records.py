@@ -38,6 +38,8 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                     raise value
                 accepted.append(tabular.check(tabular.subscription_of(value)))
             except SubscriptionError as error:
+                if not isinstance(error.subscription_id, str):
+                    error.subscription_id = None
                 letters.append(DeadLetter.of(error, source=f"{path}:{line}"))
                 continue
             lines.append(line)
@@ -73,7 +75,7 @@ def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadO
     """Batches of a file's top-level entries: `subscriptions`, an iterator of records, and `namespaces` for all."""
     defaults = options.defaults or Defaults()
     seen = set()
-    batches = None
+    batches: list[SubscriptionBatch] | None = None
     for name, value in entries:
         if name in seen:
             raise SubscriptionFileError(f"{path}: {name!r} occurs twice")
@@ -85,8 +87,11 @@ def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadO
         elif name != "subscriptions":
             raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside 'subscriptions'")
         elif isinstance(value, Iterator):
-            # The namespaces may still follow.
-            batches = list(from_objects(value, path, replace(options, defaults=None)))
+            batches = []
+            for batch in from_objects(value, path, replace(options, defaults=None)):
+                if batch.refused:
+                    yield SubscriptionBatch(tabular.SCHEMA.empty_table(), batch.refused)
+                batches.append(replace(batch, refused=()))  # the namespaces may still follow
     if batches is None:
         raise SubscriptionFileError(f"{path}: there must be a list of subscriptions")
     sharing = sum(batch.table["namespaces"].null_count for batch in batches)

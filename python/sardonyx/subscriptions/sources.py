@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -18,12 +19,19 @@ from sardonyx.subscriptions.readers import READERS, Reader, is_shared_format, re
 from sardonyx.subscriptions.tabular import Defaults, SubscriptionBatch, notices
 from sardonyx.system import folders
 
-__all__ = ["KNOWN", "batches_of", "files_of", "read", "read_file"]
+__all__ = ["KNOWN", "LazyBatches", "batches_of", "files_of", "read", "read_file"]
 
 KNOWN = ", ".join(READERS)
 """The suffixes of subscription files."""
 _NAMED = 5
 """How many files that are left out a warning names."""
+
+
+@dataclass(frozen=True, slots=True)
+class LazyBatches:
+    """Batches that `batches_of` passes on one at a time; of any other iterable it reads ahead."""
+
+    batches: Iterator[SubscriptionBatch]
 
 
 def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iterator[SubscriptionBatch]:
@@ -50,6 +58,9 @@ def batches_of(subscriptions: Any, defaults: Defaults | None, rows: int) -> Iter
         return
     if isinstance(subscriptions, str | os.PathLike):
         yield from read(subscriptions, defaults)
+        return
+    if isinstance(subscriptions, LazyBatches):
+        yield from subscriptions.batches
         return
     if isinstance(subscriptions, bytes | Mapping):
         raise TypeError("register_many needs a file or folder, an iterable of subscriptions, or an Arrow table")
@@ -87,8 +98,12 @@ def files_of(path: str | os.PathLike[str]) -> tuple[list[Path], dict[Path, str]]
     return [file for file in files if file not in left_out], left_out
 
 
-def read(path: str | os.PathLike[str], defaults: Defaults | None = None) -> Iterator[SubscriptionBatch]:
+def read(
+    path: str | os.PathLike[str], defaults: Defaults | None = None, *, for_service: bool = False
+) -> Iterator[SubscriptionBatch]:
     """The subscriptions of a file or folder, for `Broker.register_many`; raises `SubscriptionFileError`.
+
+    With `for_service` the batches also have the fields that only the service uses, as text.
 
     >>> import pathlib, tempfile
     >>> with tempfile.TemporaryDirectory() as folder:
@@ -107,7 +122,7 @@ def read(path: str | os.PathLike[str], defaults: Defaults | None = None) -> Iter
         if reader is None:
             raise SubscriptionFileError(f"{path}: no reader for this suffix; known are {KNOWN} and folders")
         within = "" if file == path else file.relative_to(path).as_posix()
-        yield from read_file(reader, file, ReadOptions(defaults, within))
+        yield from read_file(reader, file, ReadOptions(defaults, within, for_service))
     yield from notices(*(f"{path}: {omission}" for omission in omissions))
 
 

@@ -52,10 +52,10 @@ def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[byt
     return recoded, (f"{place}: not UTF-8, so read as Windows-1252 ({sample!r}); save the file as UTF-8 to be sure",)
 
 
-def head(path: Path) -> str:
+def head(path: Path, size: int = HEAD_BYTES) -> str:
     """The start of a file's text, with undecodable bytes replaced. Raises `SubscriptionFileError`."""
     with closing(_blocks(path)) as blocks:
-        data = next(blocks, b"")
+        data = Stream(blocks).read_fully(size)
     return data.decode(json.detect_encoding(data), "replace")
 
 

@@ -78,7 +78,7 @@ class Body:
         self._receive = receive
         self._limit = limit
         self._memory = memory
-        self._received = self._decoded = 0
+        self.received = self._decoded = 0
         self._is_received = self._is_complete = False
         self._deadline = asyncio.get_running_loop().time() + _WHOLE_SECONDS
         self._inflater = _Inflater() if content_encoding and _is_compressed(content_encoding) else None
@@ -95,12 +95,12 @@ class Body:
             if message["type"] != "http.request":
                 return message
             chunk = message.get("body", b"")
-            self._received += len(chunk)
+            self.received += len(chunk)
             self._is_received = not message.get("more_body", False)
         if inflater is not None:
             chunk = inflater.read(chunk, is_last=self._is_received)
         self._decoded += len(chunk)
-        self._limit.check(max(self._received, self._decoded))
+        self._limit.check(max(self.received, self._decoded))
         self._memory.add(len(chunk) * self._limit.weight)
         self._is_complete = self._is_received and not (inflater is not None and inflater.has_more)
         return {"type": "http.request", "body": chunk, "more_body": not self._is_complete}

@@ -87,6 +87,7 @@ class Gate:
         if "key" not in scope["state"] or (length == "0" and "transfer-encoding" not in headers):
             return receive
         body = Body(receive, ",".join(headers.getlist("content-encoding")), limit, memory)
+        scope["state"]["body"] = body
         has_fields = limit is self._fields and scope["method"] != "GET"
         return await checked_body(scope, body.receive) if has_fields else body.receive
 

@@ -2,36 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import replace
-from pathlib import Path as FilePath
 from typing import Annotated, Any
 
-import pyarrow as pa
-from fastapi import APIRouter, Path, Query, Request, Response
-from fastapi.concurrency import run_in_threadpool
+from fastapi import APIRouter, Path, Query, Response
 
-from sardonyx.errors import SubscriptionFileError
-from sardonyx.service.api.models import ImportState, Number, RegisteredState, SubscriptionFields, SubscriptionState
+from sardonyx.service.api import bulk
+from sardonyx.service.api.models import Number, RegisteredState, SubscriptionFields, SubscriptionState
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
-from sardonyx.store import Delivery
-from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["router"]
-
-_SUFFIXES = {
-    "text/csv": ".csv",
-    "application/x-ndjson": ".jsonl",
-    "application/jsonl": ".jsonl",
-    "application/yaml": ".yaml",
-    "application/vnd.apache.parquet": ".parquet",
-    "application/vnd.apache.arrow.stream": ".arrow",
-}
-_SHOWN = 1000
 
 Name = Annotated[str, Path(min_length=1, max_length=1000, description="The id of the subscription.")]
 
@@ -83,65 +63,5 @@ def router(service: Service) -> APIRouter:
             for each in service.subscriptions(search, stream=stream, after=after, limit=limit)
         ]
 
-    @routes.post(
-        "/subscriptions",
-        response_model=ImportState,
-        responses=documented(415),
-        openapi_extra={
-            "requestBody": {"required": True, "content": {kind: {"schema": {"type": "string"}} for kind in _SUFFIXES}}
-        },
-    )
-    async def register_many(
-        request: Request,
-        stream: Annotated[str | None, Query(description="The stream of those that name none.")] = None,
-        endpoint: Annotated[str | None, Query(description="The endpoint that gets their notifications.")] = None,
-    ) -> Any:
-        """Register many subscriptions, as CSV, JSON lines, YAML, Parquet or an Arrow stream.
-
-        Publishing goes on meanwhile. Those that are refused are in the answer, and stop nothing.
-        """
-        kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-        if kind not in _SUFFIXES:
-            raise Problem(
-                415, "unknown_type", f"the content type is {kind or 'missing'}; known are {', '.join(_SUFFIXES)}"
-            )
-        async with _received(request, _SUFFIXES[kind]) as path:
-            defaults = None if stream is None else Defaults(stream=stream)
-            report = await run_in_threadpool(_register, service, path, Delivery(endpoint=endpoint), defaults)
-        place = f"{path.parent}{os.sep}"
-        refused = [
-            replace(each, source=(each.source or "").removeprefix(place) or None) for each in report.refused[:_SHOWN]
-        ]
-        return {
-            "registered": report.registered,
-            "refused_count": len(report.refused),
-            "refused": [{name: getattr(each, name) for name in _REFUSAL} for each in refused],
-            "warnings": [warning.replace(place, "") for warning in report.warnings[:_SHOWN]],
-            "version": report.generation,
-        }
-
+    routes.include_router(bulk.router(service))
     return routes
-
-
-_REFUSAL = ("kind", "message", "document_id", "subscription_id", "line", "column", "source")
-
-
-def _register(service: Service, path: FilePath, wishes: Delivery, defaults: Defaults | None) -> Any:
-    if path.suffix != ".arrow":
-        return service.register_many(path, wishes, defaults=defaults)
-    try:
-        with pa.memory_map(str(path)) as file, pa.ipc.open_stream(file) as reader:
-            return service.register_many(reader, wishes, defaults=defaults)
-    except pa.ArrowInvalid as error:
-        raise SubscriptionFileError(f"the Arrow stream cannot be read: {error}") from None
-
-
-@asynccontextmanager
-async def _received(request: Request, suffix: str) -> AsyncIterator[FilePath]:
-    """The body of a request as a file: it may be larger than the memory."""
-    with tempfile.TemporaryDirectory(prefix="sardonyx-import-") as folder:
-        path = FilePath(folder, f"subscriptions{suffix}")
-        with open(path, "wb") as file:
-            async for part in request.stream():
-                await run_in_threadpool(file.write, part)
-        yield path

@@ -1,0 +1,178 @@
+"""Import and export of subscriptions over HTTP."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Query, Request
+from fastapi.concurrency import run_in_threadpool
+from fastapi.responses import StreamingResponse
+
+from sardonyx.errors import MissingExtraError, SubscriptionFileError
+from sardonyx.inputs.charsets import header_codec
+from sardonyx.reports import RegisterReport
+from sardonyx.service.api.models import ImportState, Refusal
+from sardonyx.service.imports import with_options
+from sardonyx.service.problems import Problem, documented
+from sardonyx.service.service import Service
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import Delivery
+from sardonyx.store.records import StoredSubscription
+from sardonyx.subscriptions.columnar import read_arrow_stream
+from sardonyx.subscriptions.columns import SERVICE_FIELDS
+from sardonyx.subscriptions.options import TOO_LARGE, FileLimits, Limit, ReadOptions
+from sardonyx.subscriptions.readers import READERS
+from sardonyx.subscriptions.sources import read_file
+from sardonyx.subscriptions.tabular import FIELDS, Defaults
+
+__all__ = ["router"]
+
+_JSON_LINES = "application/x-ndjson"
+_SUFFIXES = {
+    "text/csv": ".csv",
+    "text/tab-separated-values": ".tsv",
+    "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet": ".xlsx",
+    "application/json": ".json",
+    _JSON_LINES: ".jsonl",
+    "application/jsonl": ".jsonl",
+    "application/yaml": ".yaml",
+    "application/vnd.apache.parquet": ".parquet",
+    "application/vnd.apache.arrow.stream": ".arrow",
+}
+_SHOWN = 1000
+_EXPORT_ROWS = 200
+_RATIO_FLOOR_BYTES = 32 << 20
+"""`limits.import_ratio` does not apply below this size."""
+
+
+def router(service: Service) -> APIRouter:
+    """The routes, relative to `/v1`."""
+    routes = APIRouter()
+
+    @routes.post(
+        "/subscriptions",
+        response_model=ImportState,
+        responses=documented(415),
+        openapi_extra={
+            "requestBody": {"required": True, "content": {kind: {"schema": {"type": "string"}} for kind in _SUFFIXES}}
+        },
+    )
+    async def register_many(
+        request: Request,
+        stream: Annotated[str | None, Query(description="The stream of those that name none.")] = None,
+        endpoint: Annotated[str | None, Query(description="The endpoint of those that name none.")] = None,
+    ) -> Any:
+        """Import subscriptions from CSV, TSV, Excel, JSON, JSON lines, YAML, Parquet or an Arrow stream.
+
+        A row has the fields of a PUT. If it lacks `endpoint`, `area`, `delay_seconds` or `expect_every_seconds`, the
+        stored value stays. Publishing goes on meanwhile. Refused rows are in the response, and stop nothing.
+        """
+        suffix, charset = _format(request.headers.get("content-type", ""))
+        with tempfile.TemporaryDirectory(prefix="sardonyx-import-") as folder:
+            path, private = Path(folder, f"subscriptions{suffix}"), f"{Path(folder)}{os.sep}"
+            try:
+                limits = await _receive(request, path, service.settings)
+                options = ReadOptions(Defaults(stream=stream), for_service=True, charset=charset, limits=limits)
+                report = await run_in_threadpool(_register, service, path, options, endpoint)
+            except (SubscriptionFileError, MissingExtraError) as error:
+                status = {TOO_LARGE: 413, "missing_extra": 415}.get(error.kind, 422)
+                raise Problem(status, error.kind, _public(error.message, private)) from None
+        return {
+            "registered": report.registered,
+            "refused_count": len(report.refused),
+            "refused": [
+                {name: _public(getattr(letter, name), private) for name in Refusal.model_fields}
+                for letter in report.refused[:_SHOWN]
+            ],
+            "warnings": [_public(warning, private) for warning in _shown(report.warnings)],
+            "version": report.generation,
+        }
+
+    @routes.get(
+        "/subscriptions.jsonl",
+        response_class=StreamingResponse,
+        responses={**documented(), 200: {"content": {_JSON_LINES: {}}}},
+    )
+    def export(stream: Annotated[str | None, Query(description="Only those of this stream.")] = None) -> Any:
+        """Export subscriptions as JSON lines, the oldest first; `POST /v1/subscriptions` imports them again.
+
+        It is no snapshot: a change made during the export may be in it or not.
+        """
+
+        def pages(page: list[StoredSubscription]) -> Iterator[bytes]:
+            while page:
+                yield b"".join(map(_line, page))
+                page = service.subscriptions(stream=stream, after=page[-1].number, limit=_EXPORT_ROWS)
+
+        # The first page is read now, while a failure can still set the status.
+        first = service.subscriptions(stream=stream, limit=_EXPORT_ROWS)
+        return StreamingResponse(pages(first), media_type=_JSON_LINES)
+
+    return routes
+
+
+def _format(content_type: str) -> tuple[str, str | None]:
+    """The suffix for a media type, and its charset unless that is UTF-8, which clients state without knowing."""
+    kind = content_type.partition(";")[0].strip().lower()
+    if kind not in _SUFFIXES:
+        raise Problem(415, "unknown_type", f"the content type is {kind or 'missing'}; known are {', '.join(_SUFFIXES)}")
+    codec = header_codec(content_type)
+    return _SUFFIXES[kind], None if codec == "utf-8" else codec
+
+
+def _limits(settings: ServiceSettings, uploaded: int) -> FileLimits:
+    limits = settings.limits
+    by_ratio = Limit(max(_RATIO_FLOOR_BYTES, uploaded * limits.import_ratio), "limits.import_ratio")
+    return FileLimits(
+        rows=Limit(limits.import_rows, "limits.import_rows"),
+        size=min(by_ratio, Limit(limits.import_unpacked_bytes, "limits.import_unpacked_bytes")),
+        # An exported row has more than the PUT that made it: its id, every field, and the profile's prefixes.
+        row_size=Limit(max(limits.body_bytes, settings.broker.limits.query_bytes) + (1 << 16), "limits.body_bytes"),
+    )
+
+
+async def _receive(request: Request, path: Path, settings: ServiceSettings) -> FileLimits:
+    """Write the body to a file; returns the limits for its size before any `Content-Encoding` was decoded."""
+    limits = _limits(settings, 0)
+    with open(path, "wb") as file:
+        async for part in request.stream():
+            if part:
+                limits = _limits(settings, request.state.body.received)
+                ReadOptions(limits=limits).check(path, size=file.tell() + len(part))
+                await run_in_threadpool(file.write, part)
+    return limits
+
+
+def _register(service: Service, path: Path, options: ReadOptions, endpoint: str | None) -> RegisterReport:
+    batches = read_file(READERS.get(path.suffix, read_arrow_stream), path, options)
+    return service.register_many(
+        with_options(batches, service.store, {"endpoint": endpoint}),
+        Delivery(endpoint=endpoint),
+        max_refused=service.settings.limits.import_refusals,
+    )
+
+
+def _public(value: Any, private: str) -> Any:
+    """A value for a response: without the server's temporary folder, and without lone surrogates."""
+    if value is None or type(value) is int:
+        return value
+    return str(value).replace(private, "").encode(errors="backslashreplace").decode()
+
+
+def _shown(warnings: tuple[str, ...]) -> tuple[str, ...]:
+    """Both ends of a long list: the warnings about the whole file come first and last."""
+    if len(warnings) <= _SHOWN:
+        return warnings
+    return (*warnings[: _SHOWN - 11], f"{len(warnings) - _SHOWN + 1:,} more warnings", *warnings[-10:])
+
+
+def _line(stored: StoredSubscription) -> bytes:
+    row = {name: getattr(stored.subscription, name) for name in FIELDS}
+    row |= {name: getattr(stored, name) for name in SERVICE_FIELDS}
+    row["area"] = stored.area and json.loads(stored.area)
+    return json.dumps(row, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace") + b"\n"
