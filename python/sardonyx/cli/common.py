@@ -20,7 +20,7 @@ from rich.text import Text
 from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
@@ -106,7 +106,7 @@ class OpenedSubscriptions:
 
 
 def load_population(
-    sources: Iterable[Path], namespaces: dict[str, str], ignore_namespaces: bool, settings: BrokerSettings
+    sources: Iterable[Path], namespaces: Namespaces, ignore_namespaces: bool, settings: BrokerSettings
 ) -> OpenedSubscriptions:
     """The broker for the options of `subscription_options`, with a bar on a terminal while a long one loads.
 

@@ -8,19 +8,49 @@ import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from itertools import islice
+from typing import TYPE_CHECKING
 
 import click
 
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, Namespaces
+
+if TYPE_CHECKING:
+    from sardonyx.profiles import Profile
 
 RECORD = click.option(
     "--record", metavar="NAME",
     help="Split files: the element that is one document. Also 'article|book', '/dblp/*', '{URI}item', or '*' for "
     "concatenated documents.",
 )  # fmt: skip
+PROFILE = click.option(
+    "--profile", "profile_name", metavar="NAME",
+    help="The format of the documents: cap, ubl, camt, ... or a profile's folder. Binds its prefixes, takes documents "
+    "out of its envelopes, and warns of documents in another format.",
+)  # fmt: skip
+
+
+def load_profile(name: str | None, namespaces: Namespaces) -> tuple[Profile | None, Namespaces]:
+    """The profile of `--profile`, and its prefixes with those of `-n`. Raises `SettingsError`."""
+    if name is None:
+        return None, namespaces
+    from sardonyx.profiles import Profile  # most commands start without it
+
+    profile = Profile.load(name)
+    return profile, {**profile.namespaces, **namespaces}
+
+
+def unwrapped(
+    documents: Iterable[Document | DeadLetter], profile: Profile | None, reader: FileReader
+) -> Iterator[Document | DeadLetter]:
+    """The documents, taken out of a profile's envelopes."""
+    for each in documents:
+        if profile is None or isinstance(each, DeadLetter):
+            yield each
+        else:
+            yield from profile.documents(each, limits=reader.limits, on_warning=common.warn)
 
 
 def read_all(
@@ -48,14 +78,14 @@ def read_file(name: str, stream: str | None, reader: FileReader) -> Iterator[Doc
         yield common.unreadable(name, error)
 
 
-def read_one(name: str, stream: str | None, reader: FileReader) -> Document:
+def read_one(name: str, stream: str | None, reader: FileReader, profile: Profile | None = None) -> Document:
     """The only document of a file, or the one with an id such as `a.zip!/b.xml#3`.
 
     Raises `click.ClickException` if there is none, and `DocumentError` if it is refused.
     """
     files = [name, *(name[: mark.start()] for mark in re.finditer(r"!/|#\d+$", name))]
     file = next((each for each in files if each == "-" or (os.path.exists(each) and not os.path.isdir(each))), name)
-    documents = read_file(file, stream, reader)
+    documents = unwrapped(read_file(file, stream, reader), profile, reader)
     if file != name:
         # An error of the whole file explains why its member is missing.
         ids = {Document: [name], DeadLetter: [name, file]}

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import RECORD, read_one
+from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_one
 from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, UnknownSubscriptionError
 from sardonyx.inputs.documents import FileReader
@@ -21,6 +21,7 @@ from sardonyx.model import DeadLetter
 @click.option("--subscription-id", required=True, metavar="ID", help="The subscription to explain.")
 @old_flag("--id", "--subscription-id")
 @RECORD
+@PROFILE
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
 @click.option("--json", "as_json", is_flag=True, help="One JSON object instead of a tree.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -34,6 +35,7 @@ def explain(
     limits: dict[str, str],
     subscription_id: str,
     record: str | None,
+    profile_name: str | None,
     stream: str | None,
     as_json: bool,
     documents: tuple[str, ...],
@@ -57,7 +59,8 @@ def explain(
     """
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
-        population = common.load_population(sources, namespaces, ignore_namespaces, settings)
+        profile, prefixes = load_profile(profile_name, namespaces)
+        population = common.load_population(sources, prefixes, ignore_namespaces, settings)
         for letter in population.report.refused:
             if letter.subscription_id == subscription_id:
                 if subscription_id not in population.broker:
@@ -68,7 +71,7 @@ def explain(
             raise click.UsageError(f"{subscription_id!r} is no join, so it looks at one DOCUMENT")
         reader = FileReader.of(record, settings.dtd, settings.limits)
         try:
-            given = [read_one(name, stream, reader) for name in documents]
+            given = [read_one(name, stream, reader, profile) for name in documents]
             explanation = broker.explain(subscription_id, *given)
         except UnknownSubscriptionError as error:
             raise click.BadParameter(str(error), param_hint="--subscription-id") from error

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
@@ -13,7 +13,7 @@ from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import TimestampError
 from sardonyx.joins.session import Joined, JoinSession, from_microseconds, payloads_of, to_microseconds
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, Namespaces
 from sardonyx.settings import BrokerSettings, JoinSettings
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
@@ -23,9 +23,7 @@ _ALL_TIMES = timedelta(days=10_000 * 366)
 class Joiner:
     """Joins documents; those of one command line are never late for each other."""
 
-    def __init__(
-        self, broker: Broker, settings: BrokerSettings, timestamp: str | None, namespaces: Mapping[str, str]
-    ) -> None:
+    def __init__(self, broker: Broker, settings: BrokerSettings, timestamp: str | None, namespaces: Namespaces) -> None:
         """`timestamp`: the XPath of when a document happened; without one each happens just after the one before."""
         self._index = broker.index
         self._settings = settings

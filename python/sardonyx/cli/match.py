@@ -17,7 +17,7 @@ from rich.text import Text
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import RECORD, read_all
+from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped
 from sardonyx.cli.joined import Joiner
 from sardonyx.compat.cli import json_line
 from sardonyx.errors import DocumentError, EvaluationError
@@ -56,6 +56,7 @@ class Outcome:
 @click.command()
 @common.subscription_options
 @RECORD
+@PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
 @click.option(
     "--timestamp",
@@ -79,6 +80,7 @@ def match(
     dtd: str | None,
     limits: dict[str, str],
     record: str | None,
+    profile_name: str | None,
     stream: str | None,
     timestamp: str | None,
     matcher: MatcherName | None,
@@ -130,17 +132,18 @@ def match(
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
         reader = FileReader.of(record, settings.dtd, settings.limits)
-        population = common.load_population(sources, namespaces, ignore_namespaces, settings)
+        profile, prefixes = load_profile(profile_name, namespaces)
+        population = common.load_population(sources, prefixes, ignore_namespaces, settings)
         names = common.expand(documents)
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
         output = _Lines(nodes) if as_json else _Nodes() if nodes else _Table(has_results)
-        joiner = Joiner(population.broker, settings, timestamp, namespaces) if stats["joins"] else None
+        joiner = Joiner(population.broker, settings, timestamp, prefixes) if stats["joins"] else None
         output.refused(list(population.report.refused))
         done = found = letters = 0
-        is_one_each = record is None and all(str(name).lower().endswith(".xml") for name in names)
+        is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
-            for batch in _batches(read_all(names, stream, reader)):
+            for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
                 outcomes = _match(population.broker, batch, nodes)
                 if joiner is not None:
                     outcomes += _join(population.broker, joiner, batch, outcomes, nodes)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from sardonyx.cli import codes, common, java, places
-from sardonyx.cli.documents import RECORD
+from sardonyx.cli.documents import PROFILE, RECORD
 from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.inputs.documents import check_record
@@ -73,6 +73,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @old_flag("--source-kind", "--source-format", ("files", "records", "parquet", "jsonl"))
 @_options("source")
 @RECORD
+@PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
 @click.option("-s", "--subscriptions", metavar="PATH", help="A subscriptions file or folder, or a saved index.")
 @click.option("--dtd", metavar="FILE", help="The DTD that most documents follow. Files get their entities from it.")
@@ -161,7 +162,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
         own = {"path": given[part], "format": given[f"{part}_format"], "options": given[f"{part}_options"] or None}
         own["kind"] = given.get(f"{part}_kind")
         if part == "source":
-            own |= {"record": given["record"], "stream": given["stream"]}
+            own |= {"record": given["record"], "stream": given["stream"], "profile": given.get("profile_name")}
         own = {name: value for name, value in own.items() if value is not None}
         if own:
             of_file = settings.get(part) or {}

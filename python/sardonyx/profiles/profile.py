@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 import re
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from functools import cache, cached_property
@@ -20,7 +21,7 @@ from pydantic import BeforeValidator, Field
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, LimitError, SettingsError
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
-from sardonyx.model import MatchedNode, in_utc
+from sardonyx.model import Document, MatchedNode, in_utc
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 
@@ -223,6 +224,34 @@ class Profile(Settings, frozen=True):
             is_cancellation=bool(texts("cancellation")),
             status=next(iter(texts("status")), None),
         )
+
+    def documents(
+        self, document: Document, *, limits: Limits | None = None, on_warning: Callable[[str], None] | None = None
+    ) -> list[Document]:
+        """The contents of an envelope, or else the document itself. Thread-safe.
+
+        Several contents get `#0`, `#1` and so on after the envelope's id. A malformed envelope stays whole, so that
+        matching reports it. `on_warning` gets a message for each document of another format; by default it is logged.
+
+        >>> cap = Profile.load("cap")
+        >>> entry = "<entry><content><alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'/></content></entry>"
+        >>> feed = Document("feed", f"<feed xmlns='http://www.w3.org/2005/Atom'>{entry * 2}</feed>")
+        >>> [each.document_id for each in cap.documents(feed)]
+        ['feed#0', 'feed#1']
+        """
+        try:
+            contents = self.unwrap(document.payload or b"", limits)
+        except DocumentError:
+            return [document]
+        name = document.document_id
+        found = [
+            replace(document, document_id=f"{name}#{number}" if len(contents) > 1 else name, payload=content)
+            for number, content in enumerate(contents)
+        ] or [document]
+        for each in found:
+            if (warning := self.mismatch(each.payload or b"")) is not None:
+                (on_warning or logging.getLogger("sardonyx").warning)(f"{each.document_id}: {warning}")
+        return found
 
     def unwrap(self, payload: bytes | str, limits: Limits | None = None) -> list[bytes]:
         """The contents of an envelope, in UTF-8; none unless the payload is one, with a document of this format in it.

@@ -16,20 +16,18 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
-from sardonyx.profiles import Profile
 from sardonyx.service.areas.geometry import read_area, swapped
-from sardonyx.service.areas.selection import Areas, document_area, select
+from sardonyx.service.formats.recipients import DraftRecipient
+from sardonyx.service.formats.references import References
 from sardonyx.service.settings import RequestLimits
 from sardonyx.store import history
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest
 
-__all__ = ["backtest", "misplaced", "warnings", "with_area"]
+__all__ = ["backtest", "broker_of", "misplaced", "warnings", "with_recipient"]
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
-"""Chooses among the subscriptions that a document satisfies those that want to know."""
-ProfileOf = Callable[[str | None], Profile | None]
-"""Gives the format of a stream."""
+"""Given a document, whose id is its number, and the subscriptions that it satisfies, names those to notify."""
 
 _LARGE_DOCUMENT = threading.Lock()
 """Concurrent backtests hold one large document in memory between them."""
@@ -42,6 +40,16 @@ def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
     return subscription_ids
 
 
+def broker_of(queries: Queries, draft: Subscription) -> Broker:
+    """A broker with only this subscription. Raises `SubscriptionError`."""
+    broker = Broker(queries.broker_settings)
+    with python_warnings.catch_warnings():
+        # That it can never match shows in the answer.
+        python_warnings.simplefilter("ignore")
+        broker.register(draft)
+    return broker
+
+
 def backtest(
     queries: Queries,
     limits: RequestLimits,
@@ -52,14 +60,10 @@ def backtest(
 ) -> Backtest:
     """Which of the newest stored documents a draft would have matched; of its stream only, if it has one.
 
-    `select` leaves out those that are about other areas. A join is tried with each document alone, so it matches none.
+    `select` applies areas and references. A join is tried with each document alone, so it matches none.
     It stops at one of the `limits`, or after a match if `is_enough()`. Raises `SubscriptionError`.
     """
-    broker = Broker(queries.broker_settings)
-    with python_warnings.catch_warnings():
-        # That it can never match shows in the answer.
-        python_warnings.simplefilter("ignore")
-        broker.register(draft)
+    broker = broker_of(queries, draft)
     tried = undecided = size = 0
     matched: list[int] = []
     per_day: dict[date, tuple[int, int]] = {}
@@ -93,38 +97,39 @@ def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool
         names = broker.match(document)
     except (DocumentError, EvaluationError):
         return None
-    return bool(names and select(document, names))
+    return bool(select(document, names))
 
 
-def with_area(
-    said: Explanation, subscription: Subscription, document: Document, area: str, profile_of: ProfileOf
-) -> Explanation:
-    """An explanation with the area of a subscription as its last part; `area` is GeoJSON."""
-    own = Areas()
-    own.update({subscription.subscription_id: area})
-    names = [subscription.subscription_id]
-    is_here = bool(select(document, profile_of(document.stream), names, own, lambda _: subscription))
-    reason = "the document is about this area, or names none" if is_here else "the document is about another area"
-    return replace(said, matched=said.matched and is_here, parts=(*said.parts, Part("area", 0, is_here, reason)))
+def with_recipient(said: Explanation, recipient: DraftRecipient, document: Document, number: int) -> Explanation:
+    """An explanation with the parts `area` and `references`, where these count."""
+    if recipient.has_area:
+        is_here = recipient.is_in_area(document, number)
+        reason = "the document is about this area, or names none" if is_here else "the document is about another area"
+        said = replace(said, matched=said.matched and is_here, parts=(*said.parts, Part("area", 0, is_here, reason)))
+    if not said.matched and (earlier := recipient.followed(document, number)) is not None:
+        reason = f"the document updates or cancels {earlier.document.document_id!r}, which this subscription gets"
+        said = replace(said, matched=True, parts=(*said.parts, Part("references", 0, True, reason)))
+    return said
 
 
 class _Places:
     """Notes which places the documents name that a draft matches; `area` is its own, as GeoJSON."""
 
-    def __init__(self, area: str, profile_of: ProfileOf) -> None:
+    def __init__(self, area: str, references: References) -> None:
         other = swapped(area)
         self._here = read_area(area)
         self._there = None if other is None else read_area(other)
-        self._profile_of = profile_of
+        self._references = references
         self._is_here = self._is_swapped = False
         self._elsewhere = 0
 
     def note(self, document: Document, names: Sequence[str]) -> Sequence[str]:
         """Look at a document, for `backtest`, which counts it whatever it says."""
-        profile = None if self._is_here else self._profile_of(document.stream)
+        profile = None if self._is_here or not names else self._references.streams.profile(document.stream)
         place = None
         with suppress(DocumentError):  # the limits with which profiles read may be lower
-            place = None if profile is None else document_area(profile, document.payload or b"").shape
+            if profile is not None:
+                place = self._references.area(profile, document, int(document.document_id)).shape
         if place is not None:
             self._is_here = place.intersects(self._here)
             self._is_swapped = self._is_swapped or (self._there is not None and place.intersects(self._there))
@@ -145,21 +150,21 @@ class _Places:
 
 
 def misplaced(
-    queries: Queries, limits: RequestLimits, draft: Subscription, area: str, profile_of: ProfileOf
+    queries: Queries, limits: RequestLimits, draft: Subscription, area: str, references: References
 ) -> str | None:
     """What may be wrong with an area, if documents that a draft matches name places, but none of them in the area."""
-    places = _Places(area, profile_of)
+    places = _Places(area, references)
     backtest(queries, limits, draft, _TRIED_FOR_WARNING, places.note, places.is_enough)
     return places.hint()
 
 
 def warnings(
-    queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, profile_of: ProfileOf
+    queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, references: References
 ) -> list[str]:
     """A warning if a subscription would have told of none of the stored documents; joins are not tried."""
     if subscription.language == "xscl":
         return []
-    places = None if area is None else _Places(area, profile_of)
+    places = None if area is None else _Places(area, references)
     note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
     found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)
     if found.matched or not found.tried:

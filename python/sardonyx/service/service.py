@@ -31,13 +31,12 @@ from sardonyx.reports import RegisterReport
 from sardonyx.service import backtesting
 from sardonyx.service.access.keys import Keys, read_key_file
 from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.formats.intake import Intake
-from sardonyx.service.formats.recipients import Recipients
-from sardonyx.service.formats.references import References
+from sardonyx.service.formats.recipients import DraftRecipient, Recipients
+from sardonyx.service.formats.references import UNSTORED, References
 from sardonyx.service.imports import with_options
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
@@ -242,7 +241,7 @@ class Service(Queries):
         warnings = (
             *report.warnings,
             *lag,
-            *backtesting.warnings(self, self.settings.limits, subscription, area, self.profile),
+            *backtesting.warnings(self, self.settings.limits, subscription, area, self.references),
         )
         if delay is not None or subscription.language == "xscl":
             warnings += tuple(self.intake.deferred_warnings(subscription))
@@ -311,6 +310,7 @@ class Service(Queries):
         `subscription` is the id of a registered one, whose area counts too, or a draft, for which `area` is GeoJSON.
         `document` is the number of a stored one or any. Raises `SubscriptionError` and `DocumentError`.
         """
+        number, by_log = document if isinstance(document, int) else UNSTORED, False
         if isinstance(document, int):
             stored = self.document(document)
             if stored is None:
@@ -321,9 +321,14 @@ class Service(Queries):
             if known is None:
                 raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription)
             subscription, area = known.subscription, known.area
+            by_log = known.delay_seconds is None  # the log lacks what still waits
         subscription = self.population.complete(subscription)
         said = self.broker.explain(subscription, document)
-        return said if area is None else backtesting.with_area(said, subscription, document, area, self.profile)
+        return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+
+    def recipient(self, draft: Subscription, area: str | None, by_log: bool = False) -> DraftRecipient:
+        """Applies areas and references to one subscription, as publishing does."""
+        return DraftRecipient(self.references, draft, area, lambda: backtesting.broker_of(self, draft), by_log)
 
     def backtest(
         self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True
@@ -333,15 +338,7 @@ class Service(Queries):
         With `payloads` the matches in the result have their bytes. Raises `SubscriptionError`.
         """
         draft = self.population.complete(draft)
-        own = Areas()
-        own.update({draft.subscription_id: area})
-        found = backtesting.backtest(
-            self,
-            self.settings.limits,
-            draft,
-            documents,
-            lambda document, names: select(document, self.profile(document.stream), names, own, lambda _: draft),
-        )
+        found = backtesting.backtest(self, self.settings.limits, draft, documents, self.recipient(draft, area).select)
         if payloads:
             return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
         return found

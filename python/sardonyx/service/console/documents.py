@@ -65,6 +65,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             documents=newest(8),
             endpoints=service.endpoints(only_unhealthy=True, limit=5),
             delivery=service.delivery_totals(),
+            unrecognised=service.intake.unrecognised,
             streams=service.settings.streams,
             publish_command=_publish_command(service, request),
         )
@@ -143,18 +144,22 @@ def router(service: Service, pages: Pages) -> APIRouter:
             raise HTTPException(404, f"there is no document {number}; old ones are deleted after a while")
         pages.load_titles([story.document])
         payload = story.document.payload or b""
-        facts, area = None, areas.DocumentArea()
+        facts, warning, area, referenced = None, None, areas.DocumentArea(), []
         # A limit may have been lowered since it came.
         with suppress(DocumentError):
             profile = profile_of(service, story.document.stream, payload)
             if profile is not None:
-                facts, area = profile.facts(payload), areas.document_area(profile, payload)
+                facts, warning = profile.facts(payload), profile.mismatch(payload)
+                own = Document(story.document.document_id, payload, story.document.stream)
+                area, referenced = service.references.area(profile, own, number), service.references.of(own, number)
         text, left_out = lines(as_text(payload))
         return pages(
             request,
             "document.html",
             story=story,
             facts=facts,
+            warning=warning,
+            referenced=referenced,
             area=area,
             drawing=drawn([("document", area.shape)]),
             lines=text,

@@ -21,7 +21,9 @@ def why_none(service: Service, draft: Subscription, area: str | None, backtest: 
     if backtest.tried == backtest.undecided or draft.language == "xscl":
         return None
     elsewhere = (
-        None if area is None else backtesting.misplaced(service, service.settings.limits, draft, area, service.profile)
+        None
+        if area is None
+        else backtesting.misplaced(service, service.settings.limits, draft, area, service.references)
     )
     if elsewhere is not None or backtest.matched:
         return elsewhere

@@ -36,6 +36,7 @@ from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
+from sardonyx.service.formats.references import UNSTORED
 from sardonyx.service.service import Service
 from sardonyx.store import Delivery
 from sardonyx.store.endpoints import endpoint_names
@@ -95,6 +96,8 @@ class Answer:
     """What is wrong with the document."""
     is_elsewhere: bool = False
     """Whether the document is about another area."""
+    follows: str | None = None
+    """The earlier match that the document updates or cancels, if it is delivered only for that reason."""
     remarks: tuple[str, ...] = ()
     drawing: Drawing | None = None
 
@@ -270,16 +273,22 @@ class Trial:
             draft, area = Subscription("draft", ""), None
         found: list[Mark] = []
         if text:
+            document = Document("this document", text, self._stream_of_document(fields))
+            number = int(fields.document) if fields.document.isdecimal() and not fields.pasted.strip() else UNSTORED
             try:
                 # A join needs a document for each of its blocks.
                 if draft.query and draft.language != "xscl":
-                    document = Document("this document", text, self._stream_of_document(fields))
-                    answer.explanation = self._service.explain(draft, document)
+                    answer.explanation = self._service.broker.explain(
+                        self._service.population.complete(draft), document
+                    )
                     answer.parts = essential(answer.explanation.parts)
                     if draft.language == "xpath":
                         found, answer.value_lines = marks(answer.explanation.parts, text, draft.namespaces)
                 if profile is not None:
-                    self._compare_areas(answer, profile, text, draft, area)
+                    self._compare_areas(answer, profile, document, number, draft, area)
+                if answer.explanation is not None and (answer.is_elsewhere or not answer.explanation.matched):
+                    earlier = self._service.recipient(draft, area).followed(document, number)
+                    answer.follows = None if earlier is None else earlier.document.document_id
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
             answer.conditions = conditions_of(text, draft.namespaces or (profile.namespaces if profile else None))
@@ -287,15 +296,14 @@ class Trial:
         return answer
 
     def _compare_areas(
-        self, answer: Answer, profile: Profile, text: str, draft: Subscription, area: str | None
+        self, answer: Answer, profile: Profile, document: Document, number: int, draft: Subscription, area: str | None
     ) -> None:
-        about = areas.document_area(profile, text)
+        about = self._service.references.area(profile, document, number)
         answer.remarks = about.remarks
         if area is not None:
             own = areas.Areas()
             own.update({draft.subscription_id: area})
-            document = Document("this document", text)
-            told = areas.select(document, profile, [draft.subscription_id], own, lambda _: draft)
+            told = areas.select(document, profile, [draft.subscription_id], own, lambda _: draft, lambda: about)
             answer.is_elsewhere = not told
             answer.drawing = drawn([("document", about.shape), ("subscription", read_area(area))])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cache
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
@@ -60,31 +61,43 @@ def _can_follow(subscription: Subscription | None, document: Document) -> bool:
 class DraftRecipient:
     """The same decision for one subscription, had it always been registered. For one thread.
 
-    `area` is GeoJSON. `broker` makes a broker that holds only this subscription; it is called at most once.
+    `area` is GeoJSON. `broker` makes a broker that holds only this subscription; it is called at most once. With
+    `by_log` the notification log says which earlier documents it received.
     """
 
     def __init__(
-        self, references: References, draft: Subscription, area: str | None, broker: Callable[[], Broker]
+        self,
+        references: References,
+        draft: Subscription,
+        area: str | None,
+        broker: Callable[[], Broker],
+        by_log: bool = False,
     ) -> None:
         self._references, self._draft = references, draft
-        self._make_broker = broker
-        self._broker: Broker | None = None
+        self._broker, self._by_log = cache(broker), by_log
+        self.has_area = area is not None
         self._areas = Areas()
         self._areas.update({draft.subscription_id: area})
         self._received: dict[int, bool] = {}
+
+    def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
+        """For a backtest, in which the id of a document is its number."""
+        number = int(document.document_id)
+        is_notified = (matched and self.is_in_area(document, number)) or self.followed(document, number)
+        return [self._draft.subscription_id] if is_notified else []
 
     def is_in_area(self, document: Document, number: int) -> bool:
         """Whether the parts of a document that it selects may touch its area."""
         ids = [self._draft.subscription_id]
         return bool(_in_area(self._references, document, number, ids, self._areas, lambda _: self._draft))
 
-    def followed(self, document: Document, number: int, *, by_log: bool = False) -> Found | None:
-        """A referenced document that it would have received; with `by_log`, that it did receive."""
+    def followed(self, document: Document, number: int) -> Found | None:
+        """A referenced document that it receives, if there is one."""
         if not _can_follow(self._draft, document):
             return None
         name, recipients = self._draft.subscription_id, self._references.lookup.recipients
         for each in self._references.of(document, number):
-            if name in recipients(each.number) if by_log else self._would_receive(each):
+            if name in recipients(each.number) if self._by_log else self._would_receive(each):
                 return each
         return None
 
@@ -103,8 +116,6 @@ class DraftRecipient:
         return self._received[start.number]
 
     def _matches(self, found: Found) -> bool:
-        if self._broker is None:
-            self._broker = self._make_broker()
         with suppress(SardonyxError):  # undecided, so not notified
-            return bool(self._broker.results(found.document)) and self.is_in_area(found.document, found.number)
+            return bool(self._broker().results(found.document)) and self.is_in_area(found.document, found.number)
         return False

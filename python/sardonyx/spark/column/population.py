@@ -20,6 +20,7 @@ from sardonyx.generations import Generation, current, is_published, publish_gene
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import local_path, uri_scheme
 
 __all__ = ["Population", "build_index", "prepare", "temporary_directory"]
@@ -64,14 +65,19 @@ def local_dtd(dtd: str | os.PathLike[str] | None) -> str | os.PathLike[str] | No
 
 @compat.adapter("spark_frames:prepare", "subscriptions directory limits")
 def prepare(
-    subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
+    subscriptions: Any,
+    *,
+    limits: Limits | None = None,
+    dtd: str | os.PathLike[str] | None = None,
+    defaults: Defaults | None = None,
 ) -> Population:
     """Read subscriptions once, for both `matcher` and `join`.
 
     `subscriptions` is a file or folder of subscriptions, anything that `Broker.register_many` takes, a `Broker`, a
     DataFrame, a saved index, or a directory of published generations. Unless they are saved already, they go into a
     temporary folder, which is removed when the process ends. `dtd` is that of `BrokerSettings`. A finished index keeps
-    its own, and another one beside it raises `SettingsError`, as does a URI other than `file:`.
+    its own, and another one beside it raises `SettingsError`, as does a URI other than `file:`. `defaults` is that of
+    `Broker.register_many`.
 
     Raises `SubscriptionFileError`, `IndexFormatError` or `GenerationError`. Single subscriptions that cannot be
     registered are in `Population.refused`.
@@ -84,7 +90,7 @@ def prepare(
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
     if built is not None:
         return built
-    index, refused, left_out = build_index(subscriptions, limits, dtd)
+    index, refused, left_out = build_index(subscriptions, limits, dtd, defaults)
     for warning in left_out:
         warnings.warn(warning, stacklevel=compat.caller_level())
     return Population(publish_generation(index, temporary_directory()), refused, left_out)
@@ -106,19 +112,22 @@ def _built(subscriptions: Any) -> Population | None:
 
 
 def build_index(
-    subscriptions: Any, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None
+    subscriptions: Any,
+    limits: Limits | None = None,
+    dtd: str | os.PathLike[str] | None = None,
+    defaults: Defaults | None = None,
 ) -> tuple[Broker | _core.Index, tuple[DeadLetter, ...], tuple[str, ...]]:
     """An index in memory of anything that is not saved yet, the subscriptions that were refused, and warnings."""
     if isinstance(subscriptions, _core.Index | Broker):
         return subscriptions, (), ()
     settings = BrokerSettings(limits=given_limits(limits), dtd=dtd)
     if isinstance(subscriptions, str | Path):
-        broker, report = open_broker(subscriptions, settings)
+        broker, report = open_broker(subscriptions, settings, defaults=defaults)
         return broker, report.refused, report.warnings
     if hasattr(subscriptions, "toArrow"):  # a DataFrame, classic or of Spark Connect
         subscriptions = subscriptions.toArrow()
     broker = Broker(settings)
-    report = broker.register_many(subscriptions)
+    report = broker.register_many(subscriptions, defaults=defaults)
     return broker, report.refused, report.warnings
 
 

@@ -13,8 +13,10 @@ from pyspark.sql.types import StringType, TimestampType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
+from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.system.locations import uri_scheme
@@ -90,6 +92,8 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         documents = _unpacked(found, columns, _reader(settings), is_local)
     else:
         documents = _select(found, **columns)
+    if source.profile is not None:
+        documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     return _in_session_zone(documents) if source.timestamp else documents
 
 

@@ -23,6 +23,7 @@ from pyspark.sql import functions as sf
 from sardonyx import compat
 from sardonyx.generations import is_published
 from sardonyx.inputs.entities import Entities
+from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
@@ -34,6 +35,7 @@ from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import checkpoint_path
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import local_path
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
@@ -96,9 +98,10 @@ def run_pipeline(
     `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
     such as its `AnalysisException` if the sink of a single run exists.
     """
-    # Refuse URIs before the JVM starts.
+    # Refuse URIs and unknown profiles before the JVM starts.
     local_path(settings.subscriptions, "subscriptions")
     local_dtd(settings.dtd)
+    _defaults(settings)
     if settings.checkpoint is not None:
         checkpoint_path(settings.checkpoint)
     session = spark or local_session(settings.cores, settings=settings.spark)
@@ -122,13 +125,20 @@ def _index_dtd(settings: PipelineSettings) -> str | os.PathLike[str] | None:
     return None if dtd is not None and is_finished and Entities.read(dtd).texts else dtd
 
 
+def _defaults(settings: PipelineSettings) -> Defaults | None:
+    name = settings.source.profile
+    return None if name is None else Defaults(Profile.load(name).namespaces)
+
+
 def _run_once(
     documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
 ) -> None:
     spark = documents.sparkSession
     started, counts = time.monotonic(), Observation()
     sink = open_sink(spark, settings, None)
-    population = prepare(settings.subscriptions, limits=settings.limits, dtd=_index_dtd(settings))
+    population = prepare(
+        settings.subscriptions, limits=settings.limits, dtd=_index_dtd(settings), defaults=_defaults(settings)
+    )
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits)
@@ -201,7 +211,7 @@ def _run_stream(
             hooks.batch(each, batch, batch_id)
 
     columns = ("payload", "document_id", "stream", "timestamp")
-    options = (settings.joins, settings.limits, _index_dtd(settings), settings.allow_state_loss)
+    options = (settings.joins, settings.limits, _index_dtd(settings), settings.allow_state_loss, _defaults(settings))
     each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options)
     each.checkpoint.check_start()
     sink = open_sink(documents.sparkSession, settings, each.checkpoint)

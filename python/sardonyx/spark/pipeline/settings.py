@@ -67,6 +67,11 @@ class SourceSettings(Settings, frozen=True):
         default=None,
         description="The element that is one document, to split files into records: a name, a path or alternatives.",
     )
+    profile: str | None = Field(
+        default=None,
+        description="The format of the documents, such as `cap`. Its envelopes are unwrapped, and subscriptions "
+        "without prefixes get its own.",
+    )
     payload: str = Field(default="payload", description="The column with the XML, or an SQL expression of it.")
     document_id: str = Field(
         default="document_id",

@@ -16,6 +16,7 @@ from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import FollowedSubscriptions
+from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["EachBatch", "match_each_batch"]
 
@@ -89,6 +90,7 @@ class EachBatch:
         limits: Limits,
         dtd: str | os.PathLike[str] | None = None,
         allow_state_loss: bool = False,
+        defaults: Defaults | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -97,7 +99,9 @@ class EachBatch:
         self.checkpoint = Checkpoint(checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss)
         """Where pins and join state are kept."""
         self._home = self.checkpoint.path
-        self._followed = FollowedSubscriptions(os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd)
+        self._followed = FollowedSubscriptions(
+            os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd, defaults
+        )
         self._home.mkdir(parents=True, exist_ok=True)
         self._handle = handle
         self._columns = columns

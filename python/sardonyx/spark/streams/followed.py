@@ -23,6 +23,7 @@ from sardonyx.spark.column.population import Population, build_index, local_dtd
 from sardonyx.spark.inputs.growing import wait_for_writer
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.sources import files_of
+from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.durable import read_json, write_json
 from sardonyx.system.locations import local_path
 
@@ -35,7 +36,12 @@ class FollowedSubscriptions:
     """Keeps `directory` holding, as its current generation, what `path` says."""
 
     def __init__(
-        self, path: str | Path, own_directory: str | Path, limits: Limits, dtd: str | os.PathLike[str] | None = None
+        self,
+        path: str | Path,
+        own_directory: str | Path,
+        limits: Limits,
+        dtd: str | os.PathLike[str] | None = None,
+        defaults: Defaults | None = None,
     ) -> None:
         """Watch `path`; indexes built of it go to `own_directory`, unless it holds published generations itself.
 
@@ -43,6 +49,7 @@ class FollowedSubscriptions:
         """
         self._path = local_path(path, "subscriptions")
         self._settings = BrokerSettings(limits=limits, dtd=local_dtd(dtd))
+        self._defaults = defaults
         self._stamp: Stamp | None = None
         self._population: Population | None = None
         self.owned = not is_published(self._path)
@@ -85,6 +92,8 @@ class FollowedSubscriptions:
 
     def _digest(self) -> str:
         digest = hashlib.sha256(repr(self._settings.limits).encode())
+        if self._defaults is not None:
+            digest.update(repr(self._defaults).encode())
         if self._settings.dtd is not None:
             digest.update(repr(read_schema(self._settings.dtd)).encode())
         for file in self._files():
@@ -102,7 +111,9 @@ class FollowedSubscriptions:
         if is_index(self._path):
             index = load_index(self._path, self._settings)
         else:
-            index, refused, left_out = build_index(self._path, self._settings.limits, self._settings.dtd)
+            index, refused, left_out = build_index(
+                self._path, self._settings.limits, self._settings.dtd, self._defaults
+            )
         if self._digest() != digest:
             raise SardonyxError("it changed while it was read; it will be looked at again", kind="subscription_file")
         generation = publish_generation(index, self.directory, source_digest=digest)
