@@ -33,8 +33,8 @@ class Joiner:
         self._now_us = time.time_ns() // 1000
         self._clock: _core.JoinState | None = None
         if timestamp is not None:
-            declared = JoinSettings(timestamps={"": timestamp}, namespaces=namespaces)
-            self._clock = _core.JoinState(cost_limit=cost_limit, **declared.for_core())
+            declared = JoinSettings(timestamps={"": timestamp}).for_core() | {"namespaces": namespaces}
+            self._clock = _core.JoinState(cost_limit=cost_limit, **declared)
 
     def join(self, documents: Sequence[Document]) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""

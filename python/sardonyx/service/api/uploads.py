@@ -142,7 +142,8 @@ class Upload:
         is_envelope = intake.may_be_envelope(self._stream, payload)
         if (given and not is_envelope) or len(payload) > self._service.settings.broker.limits.document_bytes:
             return whole
-        if is_envelope and (not is_storable(name) or self._is_stored(name, payload)):
+        has_profile = self._service.profile(self._stream) is not None
+        if has_profile and (not is_storable(name) or self._is_stored(name, payload)):
             return whole
         try:
             found = intake.documents(self._stream, payload, name, self._limits if is_envelope else None)
@@ -158,10 +159,10 @@ class Upload:
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return [replace(each, timestamp=document.timestamp) for each in found]
 
-    def _is_stored(self, name: str, envelope: bytes | str) -> bool:
-        """Whether this is a retry of an envelope that was stored before its stream unwrapped them."""
+    def _is_stored(self, name: str, payload: bytes | str) -> bool:
+        """Whether this is a retry of a payload that was stored before its profile could unwrap or identify it."""
         number = self._service.document_number(self._stream, name)
-        return number is not None and payload_of(self._service.store, number) == as_bytes(envelope)
+        return number is not None and payload_of(self._service.store, number) == as_bytes(payload)
 
     def _keep(self, size: int) -> None:
         """Account for bytes that unpacking has added."""

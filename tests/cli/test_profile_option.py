@@ -1,0 +1,49 @@
+"""`--profile` binds prefixes, opens envelopes and reports other formats."""
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from sardonyx.cli import codes, main
+from tests.support.formats import alert, atom, edxl, invoice
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("q.txt").write_text("/cap:alert[cap:identifier = 'b']")
+    for name, text in {"two": edxl(alert("a"), alert("b")), "one": atom(alert("b")), "other": invoice()}.items():
+        Path(f"{name}.xml").write_text(text)
+
+
+def run(command, *arguments, subscriptions="q.txt", profile="cap"):
+    return CliRunner().invoke(main, [command, "-s", subscriptions, "--json", "--profile", profile, *arguments])
+
+
+def test_match():
+    Path("cut.xml").write_text(edxl(alert("b"))[:-3])
+    result = run("match", "*.xml")
+    found = {line["document_id"]: "error" in line for line in map(json.loads, result.stdout.splitlines())}
+    assert found == {"cut.xml": True, "one.xml": False, "two.xml#1": False}
+    assert "other.xml: the profile cap does not recognise <Invoice>" in result.stderr
+
+
+def test_a_join_reads_its_time_with_the_prefixes():
+    Path("later.xml").write_text(alert("c", sent="2026-03-02T09:00:00+01:00"))
+    query = "SELECT <again/> FROM //cap:sender->a FOLLOWED BY{a = b, 1 d} //cap:sender->b"
+    Path("j.jsonl").write_text(json.dumps({"subscription_id": "j", "query": query, "language": "xscl"}))
+    result = run("match", "--timestamp", "//cap:sent", "later.xml", "one.xml", subscriptions="j.jsonl")
+    assert json.loads(result.stdout)["documents"] == ["one.xml", "later.xml"]
+
+
+def test_explain():
+    results = [run("explain", "--subscription-id", "1", f"two.xml#{number}") for number in (0, 1)]
+    assert [json.loads(each.stdout)["matched"] for each in results] == [False, True]
+
+
+def test_an_unknown_profile():
+    result = run("run", "--source", "two.xml", profile="cup")
+    assert result.exit_code != codes.FOUND
+    assert "there is no profile 'cup'" in result.stderr

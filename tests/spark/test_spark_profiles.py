@@ -1,0 +1,25 @@
+"""A pipeline with a profile gives the documents and ids of `sardonyx match --profile`."""
+
+import json
+
+import pytest
+from tests.support.formats import alert, atom, edxl
+
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+
+PAYLOADS = {"two": edxl(alert("a"), alert("b")), "one": atom(alert("c")), "bare": alert("d"), "cut": edxl()[:-3]}
+
+
+@pytest.mark.parametrize("is_stream_of_rows", [False, True])
+def test_envelopes_are_unwrapped(spark, tmp_path, is_stream_of_rows):
+    (tmp_path / "in").mkdir()
+    for name, payload in PAYLOADS.items():
+        row = json.dumps({"document_id": name, "payload": payload})
+        (tmp_path / "in" / name).write_text(row if is_stream_of_rows else payload)
+    (tmp_path / "q.txt").write_text("/cap:alert")
+    source = {"path": str(tmp_path / "in"), "profile": "cap", "format": "json" if is_stream_of_rows else "binaryFile"}
+    checkpoint, out = str(tmp_path / "state") if is_stream_of_rows else None, str(tmp_path / "out")
+    settings = PipelineSettings(source=source, subscriptions=str(tmp_path / "q.txt"), sink=out, checkpoint=checkpoint)
+    run_pipeline(settings, spark=spark)
+    found = {row.document_id: row.error is None for row in read_results(spark, out).collect()}
+    assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False}
