@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import tempfile
@@ -102,14 +103,14 @@ class _Unpacker:
             yield from zip_entries(copy, self._budget)
 
     def _archive(self, suffix: str, entries: Iterable[Entry], depth: int) -> Iterator[Member]:
-        seen: Counter[str] = Counter()
+        seen: Counter[bytes] = Counter()
         for path, content in entries:
             steps = [step for step in path[:_PATH_CHARACTERS].split("/") if step not in ("", ".")]
             member = first = f"{suffix}!/{'/'.join(steps)}"
-            while member in seen:
-                seen[first] += 1
-                member = f"{first}~{seen[first]}"
-            seen[member] += 1
+            while _digest(member) in seen:
+                seen[_digest(first)] += 1
+                member = f"{first}~{seen[_digest(first)]}"
+            seen[_digest(member)] += 1
             if content is None:
                 self._skip(member, "it is a link or a device")
             elif any(step == "__MACOSX" or (step.startswith(".") and step != "..") for step in steps):
@@ -122,6 +123,11 @@ class _Unpacker:
     def _skip(self, suffix: str, reason: str) -> None:
         self._skipped = True
         self._on_skip(suffix, reason)
+
+
+def _digest(path: str) -> bytes:
+    """Remembering long paths themselves would take much memory."""
+    return hashlib.blake2b(path.encode(), digest_size=16).digest()
 
 
 def _is_xml(name: str, head: bytes) -> bool:
