@@ -58,16 +58,16 @@ def header_codec(content_type: str | None) -> str | None:
     return codec_of(header.get_content_charset(""))
 
 
-def own_codec(payload: bytes, *, after_junk: bool = False) -> str | None:
+def own_codec(payload: bytes) -> str | None:
     """The codec that a document's first bytes or declaration name: UTF-8 by default, None for an unknown label.
 
-    With `after_junk` the declaration need not come first.
+    In a malformed document the declaration may follow junk.
     """
     for start, codec in (_MARKS | _WIDE_STARTS).items():
         if payload.startswith(start):
             return codec
     head = payload[:_HEAD_BYTES].decode("latin-1")
-    declared = _DECLARATION.search(head) if after_junk else _DECLARATION.match(head)
+    declared = _DECLARATION.match(head, len(re.split(r"<[!?]", head, maxsplit=1)[0]))
     return codec_of(declared[2]) if declared else "utf-8"
 
 

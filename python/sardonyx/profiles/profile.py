@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import os
 import re
@@ -11,7 +10,6 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from functools import cache, cached_property
-from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -19,9 +17,12 @@ import yaml
 from pydantic import BeforeValidator, Field
 
 from sardonyx.broker import Broker
-from sardonyx.errors import DocumentError, LimitError, SettingsError
+from sardonyx.errors import DocumentError, LimitError, SettingsError, SubscriptionError
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.model import Document, MatchedNode, in_utc
+from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
+from sardonyx.inputs.feeds.formats import format_of
+from sardonyx.inputs.payloads import single
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 
@@ -31,11 +32,6 @@ _FOLDER = Path(__file__).parent
 _FILE = "profile.yaml"
 _AREA_PLACES = ("area", "area_block", "geocode", "geocode_name", "part")
 _AREA_NODES = 100_000
-_ENTRIES = 10_000
-"""Entries that a feed may have; with more it is refused."""
-_AROUND = 256 * 1024
-"""Bytes that may surround the entries of a feed: each of them gets a copy."""
-_DECLARED = re.compile(rb"""\A\s*<\?xml[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
 
 
 def _several(value: object) -> object:
@@ -121,22 +117,6 @@ class Facts:
     """Whether it is real, a test or the like, in the format's words."""
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
-    """An entry of a feed, as a document of its own: the feed without its other entries."""
-
-    fingerprint: str
-    """A hash of the entry alone: what surrounds it may change every minute."""
-    parts: tuple[Any, ...]
-    """The document in pieces, of which all entries share some."""
-
-    @property
-    def payload(self) -> bytes | str:
-        """The document. An XPath for the feed holds for it too."""
-        joined: bytes | str = self.parts[0][:0].join(self.parts)
-        return joined
-
-
 class Profile(Settings, frozen=True):
     """A format: its prefixes, where its documents say their id, time, title and area, and example queries.
 
@@ -156,6 +136,9 @@ class Profile(Settings, frozen=True):
     feed: Feed | None = Field(None, description="How feeds of this format fall into documents.")
     envelopes: tuple[Envelope, ...] = Field((), description="Wrappers in which its documents travel.")
     examples: tuple[Example, ...] = Field((), description="Queries to start from.")
+    filter_namespaces: dict[str, str | tuple[str, ...]] = Field(
+        {}, description="Overrides of `namespaces` for XPath, which constructs no elements."
+    )
     folder: str = Field(description="Where it was read from.")
 
     @classmethod
@@ -187,8 +170,16 @@ class Profile(Settings, frozen=True):
         >>> Profile.of_feed("<rss><channel/></rss>").name
         'rss'
         """
-        found = _feeds().match(payload)
-        return cls.load(found[0]) if found else None
+        name = format_of(ParsedFeed(single(payload)[0]).document)
+        return None if name is None else cls.load(name)
+
+    def prefixes(self, language: str = "xpath") -> dict[str, str | tuple[str, ...]]:
+        """The namespaces for a query of a language.
+
+        >>> Profile.load("atom").prefixes()["atom"]
+        ('http://www.w3.org/2005/Atom', 'http://purl.org/atom/ns#')
+        """
+        return self.namespaces | (self.filter_namespaces if language == "xpath" else {})
 
     def samples(self) -> list[str]:
         """The names of its sample documents."""
@@ -308,12 +299,10 @@ class Profile(Settings, frozen=True):
         """
         if self.feed is None:
             raise SettingsError(f"documents of the profile {self.name!r} do not fall into entries")
-        text = _countable(feed)
-        found = self._splitter.match(text, nodes=True)
-        nodes = found[0].nodes if found else ()
-        if len(nodes) > _ENTRIES:
-            raise LimitError(f"the feed has more than {_ENTRIES:,} entries")
-        yield from _cut(text, nodes)
+        try:
+            yield from ParsedFeed(single(feed)[0]).split(self.feed.entry, self.prefixes(), ignore_counters=False)
+        except SubscriptionError as error:
+            raise SettingsError(f"{self.folder}: feed.entry: {error}") from None
 
     @cached_property
     def _facts_reader(self) -> Broker:
@@ -326,16 +315,11 @@ class Profile(Settings, frozen=True):
 
     def _reader(self, places: Sequence[str], nodes: int) -> Broker:
         queries = (
-            (f"{place} {number}", query, "xpath", self.namespaces)
+            (f"{place} {number}", query, "xpath", self.prefixes())
             for place in places
             for number, query in enumerate(getattr(self.document, place))
         )
         return _broker(queries, nodes, self.folder)
-
-    @cached_property
-    def _splitter(self) -> Broker:
-        assert self.feed is not None
-        return _broker([("entry", self.feed.entry, "xpath", self.namespaces)], _ENTRIES + 1, self.folder)
 
 
 @cache
@@ -363,14 +347,6 @@ def _broker(queries: Any, nodes: int, folder: str) -> Broker:
     if refused:
         raise SettingsError(f"{folder}: {refused[0]}")
     return broker
-
-
-@cache
-def _feeds() -> Broker:
-    """Tells which profile a feed belongs to."""
-    profiles = [profile for profile in map(Profile.load, Profile.names()) if profile.feed is not None]
-    queries = [(each.name, each.feed.root, "xpath", each.namespaces) for each in profiles if each.feed is not None]
-    return _broker(queries, 1, str(_FOLDER))
 
 
 def _references(text: str, own_sender: str | None) -> Iterator[tuple[str | None, str, datetime | None]]:
@@ -402,44 +378,3 @@ def read_time(text: str) -> datetime | None:
         except (ValueError, OverflowError):
             continue
     return None
-
-
-def _countable(feed: bytes | str) -> bytes | str:
-    """A feed in the form in which the places of nodes can be cut out of it.
-
-    The core counts bytes of UTF-8, and characters of all else.
-    """
-    if isinstance(feed, str):
-        return feed
-    declared = _DECLARED.match(feed)
-    name = "utf-8" if declared is None else declared[1].decode().lower()
-    if feed[:2] in (b"\xff\xfe", b"\xfe\xff"):
-        name = "utf-16"
-    if name in ("utf-8", "utf8"):
-        return feed
-    try:
-        return feed.decode("windows-1252" if name == "iso-8859-1" else name)
-    except (LookupError, UnicodeDecodeError):
-        return feed  # the core says what is wrong with it
-
-
-def _cut(feed: bytes | str, nodes: Sequence[MatchedNode]) -> Iterator[Entry]:
-    """The feed with one entry at a time; white space between entries goes with them."""
-    spans = [(node.start, node.end) for node in nodes if node.start is not None and node.end is not None]
-    if not spans:
-        return
-    head, tail = feed[: spans[0][0]], feed[spans[-1][1] :]
-    # What else stands between entries, all together, and where in it each entry was.
-    between = feed[:0]
-    places = [0]
-    for (_, end), (start, _) in pairwise(spans):
-        gap: Any = feed[end:start]
-        between += gap if gap.strip() else gap[:0]
-        places.append(len(between))
-    if (size := len(head) + len(between) + len(tail)) > _AROUND:
-        raise LimitError(f"{size:,} bytes surround the entries of the feed; {_AROUND:,} may")
-    for (start, end), place in zip(spans, places, strict=True):
-        entry = feed[start:end]
-        whole = entry if isinstance(entry, bytes) else entry.encode()
-        parts = (head, between[:place], entry, between[place:], tail)
-        yield Entry(hashlib.blake2b(whole, digest_size=8).hexdigest(), parts)

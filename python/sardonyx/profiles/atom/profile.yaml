@@ -7,10 +7,18 @@ namespaces:
   georss: http://www.georss.org/georss
   cap: ["urn:oasis:names:tc:emergency:cap:1.1", "urn:oasis:names:tc:emergency:cap:1.2"]
 
+# Filters find Atom 0.3 too. Transformations and joins need one URI to construct <atom:entry>.
+filter_namespaces:
+  atom: ["http://www.w3.org/2005/Atom", "http://purl.org/atom/ns#"]
+
 document:
   id: /atom:feed/atom:entry/atom:id
-  time: [/atom:feed/atom:entry/atom:updated, /atom:feed/atom:entry/atom:published]
-  title: [/atom:feed/atom:entry/atom:title, /atom:feed/atom:title]
+  time:
+    - /atom:feed/atom:entry/atom:updated
+    - /atom:feed/atom:entry/atom:published
+    - /atom:feed/atom:entry/atom:modified
+    - /atom:feed/atom:entry/atom:issued
+  title: [/atom:feed/atom:entry/atom:title, /atom:feed/atom:title, //item/title]
   link:
     - /atom:feed/atom:entry/atom:link[@type = 'application/cap+xml']/@href
     - /atom:feed/atom:entry/atom:link[contains(@type, 'xml') and not(contains(@type, 'html') or contains(@type, 'atom'))]/@href

@@ -4,7 +4,13 @@ about: Newspapers, podcasts, authorities and blogs publish what is new as RSS fe
 # RSS 0.9x and 2.0 have no namespace, so plain names such as /rss/channel/item find them. RSS 1.0 has one: the prefix
 # `rss` finds all versions.
 namespaces:
-  rss: ["", "http://purl.org/rss/1.0/", "http://my.netscape.com/rdf/simple/0.9/"]
+  rss:
+    - ""
+    - http://purl.org/rss/1.0/
+    - http://my.netscape.com/rdf/simple/0.9/
+    - http://purl.org/net/rss1.1#
+    - http://backend.userland.com/rss2
+    - http://blogs.law.harvard.edu/tech/rss
   rdf: http://www.w3.org/1999/02/22-rdf-syntax-ns#
   dc: http://purl.org/dc/elements/1.1/
   content: http://purl.org/rss/1.0/modules/content/
@@ -15,12 +21,16 @@ namespaces:
   gdacs: http://www.gdacs.org
   cap: ["urn:oasis:names:tc:emergency:cap:1.1", "urn:oasis:names:tc:emergency:cap:1.2"]
 
+# Filters find Atom 0.3 too. Transformations and joins need one URI to construct <atom:entry>.
+filter_namespaces:
+  atom: ["http://www.w3.org/2005/Atom", "http://purl.org/atom/ns#"]
+
 document:
   id: >-
     //rss:item/rss:guid | //rss:item[not(rss:guid)]/@rdf:about | //rss:item[not(rss:guid or @rdf:about)]/rss:link
     | //rss:item[not(rss:guid or @rdf:about or rss:link)]/rss:title
   time: [//rss:item/rss:pubDate, "//rss:item/dc:date"]
-  title: [//rss:item/rss:title, //rss:item/rss:description, //rss:channel/rss:title]
+  title: [//rss:item/rss:title, //rss:item/rss:description, //rss:channel/rss:title, //atom:entry/atom:title]
   # Where the XML itself is, if an item says so; then the page for people.
   link:
     - //rss:item/atom:link[@type = 'application/cap+xml']/@href
@@ -32,8 +42,8 @@ document:
   area: [//georss:polygon, //georss:box, //georss:point]
 
 feed:
-  root: /rss | /rdf:RDF[rss:channel]
-  entry: /rss//item | /rdf:RDF/rss:item
+  root: /rss:rss | /rdf:RDF[rss:channel] | /rss:Channel[@rdf:about]
+  entry: /rss:rss//rss:item[not(ancestor::rss:item)] | /rdf:RDF/rss:item | /rss:Channel/rss:items/rss:item
 
 examples:
   - title: A word in the title or text

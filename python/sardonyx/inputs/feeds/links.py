@@ -1,0 +1,72 @@
+"""Resolve the links of entries against `xml:base` and the feed's URL (RFC 3986, section 5)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any
+from urllib.parse import urljoin, urlsplit
+from xml.sax.saxutils import quoteattr
+
+from sardonyx import _core
+from sardonyx.inputs.feeds.entries import ParsedFeed
+from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
+
+__all__ = ["first_link", "split_credentials", "with_base"]
+
+# The first alternative is a password with an unescaped `/`, `?` or `#`, where a port would have to be.
+_USERINFO = re.compile(r"(\s*\w+://)([^/?#:@\[]*:(?!\d*[/?#])[^/?#@]*[/?#][^@]*|[^/?#]*)@")
+_LINKS = "//rss:item/rss:link | //rss:item/rss:enclosure/@url | (//rss:item | //atom:entry)/atom:link/@href"
+_HAS_RELATIVE = f"boolean(({_LINKS})[normalize-space()][not(contains(substring(normalize-space(), 1, 8), ':'))])"
+
+
+def split_credentials(url: str) -> tuple[str, str | None]:
+    """A URL without its `user:password`, and that part.
+
+    >>> split_credentials("https://me:p@ss@example.org/@news"), split_credentials("https://example.org:8443/@news")
+    (('https://example.org/@news', 'me:p@ss'), ('https://example.org:8443/@news', None))
+    """
+    found = _USERINFO.match(url)
+    return (url, None) if found is None else (found[1] + url[found.end() :], found[2])
+
+
+def first_link(
+    document: _core.Document, xpaths: Iterable[str], url: str = "", prefixes: Prefixes = NAMESPACES
+) -> str | None:
+    """The first link that the XPaths find, resolved. Raises `ValueError` if it is malformed."""
+    for xpath in xpaths:
+        if link := evaluate(document, f"normalize-space({xpath})", prefixes=prefixes):
+            for base in evaluate(document, "ancestor-or-self::*/@xml:base", xpath, prefixes):
+                url = _rebase(url, base["value"])
+            try:
+                urlsplit(link)  # urljoin checks nothing without a base
+                return urljoin(url, str(link))
+            except ValueError as error:
+                raise ValueError(f"{link!r} is no link: {error}") from None
+    return None
+
+
+def with_base(feed: ParsedFeed, url: str) -> bytes | str | None:
+    """The feed with its URL as the root's `xml:base`; None if no link needs that.
+
+    Subscribers get the result, so the URL loses its credentials and its query.
+    """
+    own = evaluate(feed.document, "string(/*/@xml:base)")
+    base = _rebase(split_credentials(url)[0].partition("?")[0], own)
+    if base == own or not evaluate(feed.document, _HAS_RELATIVE):
+        return None
+
+    def like_source(text: str) -> Any:
+        return text.encode() if isinstance(feed.source, bytes) else text
+
+    after_name = feed.spans("/*")[0][0] + len(like_source(evaluate(feed.document, "concat('<', name(/*))")))
+    start, end = next(iter(feed.spans("/*/@xml:base")), (after_name, after_name))
+    based: bytes | str = feed.source[:start] + like_source(f" xml:base={quoteattr(base)}") + feed.source[end:]
+    return based
+
+
+def _rebase(url: str, base: str) -> str:
+    with suppress(ValueError):
+        return urljoin(url, base.strip())
+    return url
