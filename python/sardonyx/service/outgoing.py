@@ -6,31 +6,31 @@ address, by a name that stands for it, or by a redirect.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import ipaddress
 import os
 import socket
+import ssl
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
-from aiohttp.abc import AbstractResolver, ResolveResult
+from yarl import URL
 
 from sardonyx import __version__
 from sardonyx.errors import SettingsError
+from sardonyx.service.resolver import Resolver
 
-__all__ = ["Networks", "check_url", "client", "is_allowed", "reason"]
+__all__ = ["Networks", "check_proxied", "check_url", "client", "connector", "is_allowed", "reason", "session"]
 
 Networks = Sequence[IPv4Network | IPv6Network]
 
 _NAT64 = IPv6Network("64:ff9b::/96")
 _HIDING = (IPv6Network("::/96"), IPv6Network("64:ff9b:1::/48"))
 """Addresses that may stand for internal ones of IPv4, and that Python takes for public ones."""
-_NAMES_AT_A_TIME = 32
+_HEADER_BYTES = 65_536
 
 
 def is_allowed(address: str, networks: Networks = ()) -> bool:
@@ -61,46 +61,50 @@ def _meant(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
 
 
 def client(networks: Networks = ()) -> aiohttp.ClientSession:
-    """A client that connects to allowed addresses only; to be closed, and to be made where a loop runs.
+    """A client without cookies that connects to allowed addresses only. Create it on a running loop, and close it."""
+    return session(connector(networks, Resolver()), cookie_jar=aiohttp.DummyCookieJar())
 
-    The address is checked when the connection is made, so a name cannot stand for another one a moment later. Do not
-    let it use a proxy, which would connect for it.
+
+def session(connections: aiohttp.TCPConnector, **options: Any) -> aiohttp.ClientSession:
+    """A session that accepts response headers as long as real servers send; `options` are those of aiohttp."""
+    headers = {"User-Agent": f"Sardonyx/{__version__}"}
+    return aiohttp.ClientSession(
+        connector=connections, headers=headers, max_line_size=_HEADER_BYTES, max_field_size=_HEADER_BYTES, **options
+    )
+
+
+def connector(networks: Networks, resolver: Resolver, tls: ssl.SSLContext | None = None) -> aiohttp.TCPConnector:
+    """Connections to allowed addresses only.
+
+    The address is checked when the connection is made, so a name cannot stand for another one a moment later. A proxy
+    would connect unchecked: see `check_proxied`.
     """
 
     def connect(address: Any) -> socket.socket:
         family, kind, protocol, _, place = address
-        if not is_allowed(place[0], networks):
-            raise PermissionError(errno.EACCES, f"{place[0]} is an internal address; {_how_to_allow(place[0])}")
+        _check_address(place[0], networks)
         return socket.socket(family, kind, protocol)
 
-    connector = aiohttp.TCPConnector(resolver=_Resolver(), socket_factory=connect, limit=0, ttl_dns_cache=60)
-    return aiohttp.ClientSession(connector=connector, headers={"User-Agent": f"Sardonyx/{__version__}"})
+    return aiohttp.TCPConnector(resolver=resolver, socket_factory=connect, limit=0, ttl_dns_cache=60, ssl=tls or True)
 
 
-class _Resolver(AbstractResolver):
-    """Looks up names on threads of its own: names that take long hold up nothing else."""
+async def check_proxied(url: str, networks: Networks, resolver: Resolver) -> None:
+    """Raise `PermissionError` if a URL's host is internal. A name that does not resolve here is left to the proxy."""
+    host = (URL(url).raw_host or "").rstrip(".")
+    try:
+        addresses = [str(ipaddress.ip_address("127.0.0.1" if f".{host}".endswith(".localhost") else host))]
+    except ValueError:
+        try:
+            addresses = [each["host"] for each in await resolver.resolve(host)]
+        except socket.gaierror:
+            return
+    for address in addresses:
+        _check_address(address, networks)
 
-    def __init__(self) -> None:
-        self._threads = ThreadPoolExecutor(_NAMES_AT_A_TIME, "sardonyx-names")
 
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
-    ) -> list[ResolveResult]:
-        """The addresses of a name."""
-        loop = asyncio.get_running_loop()
-        found = await loop.run_in_executor(
-            self._threads, lambda: socket.getaddrinfo(host, port, family, socket.SOCK_STREAM)
-        )
-        return [
-            ResolveResult(
-                hostname=host, host=str(place[0]), port=port, family=kind, proto=protocol, flags=socket.AI_NUMERICHOST
-            )
-            for kind, _, protocol, _, place in found
-        ]
-
-    async def close(self) -> None:
-        """End the threads, when their look-ups are done."""
-        self._threads.shutdown(wait=False, cancel_futures=True)
+def _check_address(address: str, networks: Networks) -> None:
+    if not is_allowed(address, networks):
+        raise PermissionError(errno.EACCES, f"{address} is an internal address; {_how_to_allow(address)}")
 
 
 def reason(error: Exception) -> str:
@@ -109,12 +113,24 @@ def reason(error: Exception) -> str:
     >>> reason(TimeoutError())
     'TimeoutError'
     """
-    below = getattr(error, "os_error", None)
-    if isinstance(below, OSError) and below.errno is not None and not isinstance(below, PermissionError):
+    # The text of these has the URL, which may hold a password.
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return f"the proxy answered {error.status} {error.message}"
+    if isinstance(error, aiohttp.ClientResponseError):
+        return f"the response is not valid HTTP: {' '.join(error.message.split())}"
+    if isinstance(error, aiohttp.InvalidURL):
+        return "the URL is not valid"
+    below = getattr(error, "os_error", error)
+    # OpenSSL and the resolver have error numbers of their own.
+    if isinstance(below, ssl.SSLCertVerificationError):
+        return f"the TLS certificate is not trusted: {below.verify_message}"
+    if isinstance(below, ssl.SSLError):
+        return f"TLS failed: {(below.reason or str(below)).replace('_', ' ').lower()}; does this port serve https?"
+    if isinstance(below, socket.gaierror):
+        return f"the DNS lookup failed: {below.strerror or below}"
+    if below is not error and isinstance(below, OSError) and below.errno and not isinstance(below, PermissionError):
         return os.strerror(below.errno)
-    if isinstance(below, OSError):
-        return below.strerror or str(below)
-    return str(error) or type(error).__name__
+    return getattr(below, "strerror", None) or str(below) or type(below).__name__
 
 
 def check_url(url: str, networks: Networks = ()) -> None:

@@ -1,0 +1,76 @@
+"""DNS lookups on a bounded number of threads, where names that hang do not delay the others."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import threading
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any
+
+from aiohttp import AsyncResolver
+from aiohttp.abc import AbstractResolver, ResolveResult
+
+__all__ = ["Resolver"]
+
+_THREADS = 8
+_QUEUE_SECONDS = 1
+
+
+class Resolver(AbstractResolver):
+    """Prefers the system's resolver, which knows mDNS and VPN domains but blocks a thread for each lookup.
+
+    A lookup that finds no free thread within a second goes to c-ares, which needs none.
+    """
+
+    def __init__(self) -> None:
+        self._threads = asyncio.Semaphore(_THREADS)
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
+    ) -> list[ResolveResult]:
+        """The addresses of a name. Raises `OSError`."""
+        try:
+            async with asyncio.timeout(_QUEUE_SECONDS):
+                await self._threads.acquire()
+        except TimeoutError:
+            fallback = AsyncResolver()
+            try:
+                with suppress(OSError):
+                    return await fallback.resolve(host, port, family)
+            finally:
+                await fallback.close()
+            await self._threads.acquire()
+        lookup = asyncio.wrap_future(_look_up(host, port, family))
+        lookup.add_done_callback(lambda _: self._threads.release())
+        # A cancelled request does not free the thread.
+        found = await asyncio.shield(lookup)
+        if isinstance(found, Exception):
+            raise found
+        return [
+            ResolveResult(
+                hostname=host, host=str(place[0]), port=port, family=kind, proto=protocol, flags=socket.AI_NUMERICHOST
+            )
+            for kind, _, protocol, _, place in found
+        ]
+
+    async def close(self) -> None:
+        """Nothing outlives a lookup."""
+
+
+def _look_up(host: str, port: int, family: socket.AddressFamily) -> Future[list[Any] | Exception]:
+    """On a daemon thread: a pool's threads would delay the exit of the process."""
+    future: Future[list[Any] | Exception] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(socket.getaddrinfo(host, port, family, socket.SOCK_STREAM))
+        except (OSError, ValueError) as error:
+            future.set_result(error)
+
+    try:
+        threading.Thread(target=run, name="sardonyx-dns", daemon=True).start()
+    except RuntimeError as error:
+        future.set_result(OSError(str(error)))
+    return future
