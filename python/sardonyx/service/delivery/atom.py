@@ -6,9 +6,12 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 from urllib.parse import quote
-from xml.sax.saxutils import escape, quoteattr
+from xml.etree.ElementTree import Element, SubElement, tostring
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.feeds import entry_content
+from sardonyx.inputs.feeds.formats import ROOTS
+from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.profiles import Facts
 from sardonyx.store.records import StoredNotification
 
@@ -18,6 +21,8 @@ if TYPE_CHECKING:
 __all__ = ["atom"]
 
 _UNKNOWN = Facts(None, None, None, None)
+_TITLE_CHARACTERS = 120
+"""Of its text, for an entry without a title."""
 
 
 def atom(service: Service, subscription_id: str, notifications: Sequence[StoredNotification], base: str) -> bytes:
@@ -26,42 +31,45 @@ def atom(service: Service, subscription_id: str, notifications: Sequence[StoredN
     Titles, summaries and links are those of the documents, where their profile says; otherwise links lead to the
     console. None holds a key: people pass links on.
     """
-    own = f"{base}/v1/feed.atom?subscription_id={quote(subscription_id, safe='')}"
+    name = quote(subscription_id, safe="")
     updated = notifications[0].notified_at if notifications else datetime(2000, 1, 1, tzinfo=UTC)
-    parts = [
-        '<?xml version="1.0" encoding="utf-8"?>\n<feed xmlns="http://www.w3.org/2005/Atom">',
-        f"<id>urn:sardonyx:{service.store.identity}:{quote(subscription_id, safe='')}</id>",
-        f"<title>{_text(subscription_id)}</title><updated>{updated.isoformat()}</updated>",
-        f"<link rel='self' href={quoteattr(own)}/><author><name>Sardonyx</name></author>",
-    ]
+    feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
+    _add(feed, id=f"urn:sardonyx:{service.store.identity}:{name}", title=subscription_id, updated=updated.isoformat())
+    SubElement(feed, "link", rel="self", href=f"{base}/v1/feed.atom?subscription_id={name}")
+    _add(SubElement(feed, "author"), name="Sardonyx")
     for each in notifications:
         facts = _facts(service, each)
-        title, link = facts.title or each.document_id, facts.link or f"{base}/documents/{each.document}"
+        title, link = facts.title or each.document_id, facts.link or ""
+        if not link.lower().startswith(("http://", "https://")):
+            link = f"{base}/" if each.document is None else f"{base}/documents/{each.document}"
         end = [] if facts.end is None else [f"Until {facts.end:%-d %B %Y, %H:%M} UTC"]
-        summary = each.result or "\n".join((*facts.summary, *end)) or title
-        parts.append(
-            f"<entry><id>urn:sardonyx:{each.notification_id}</id><title>{_text(title)}</title>"
-            f"<updated>{each.notified_at.isoformat()}</updated><link href={quoteattr(_printable(link))}/>"
-            f"<summary>{_text(summary)}</summary></entry>"
-        )
-    return "\n".join([*parts, "</feed>\n"]).encode("utf-8", "replace")
+        entry = SubElement(feed, "entry")
+        _add(entry, id=f"urn:sardonyx:{each.notification_id}", title=title, updated=each.notified_at.isoformat())
+        SubElement(entry, "link", href=link)
+        _add(entry, summary=each.result or "\n".join((*facts.summary, *end)) or title)
+    for child in feed:
+        child.tail = "\n"
+    text = FORBIDDEN_CHARACTERS.sub(" ", tostring(feed, encoding="unicode"))
+    return f'<?xml version="1.0" encoding="utf-8"?>\n{text}\n'.encode()
+
+
+def _add(parent: Element, **texts: str) -> None:
+    for name, text in texts.items():
+        SubElement(parent, name).text = text
 
 
 def _facts(service: Service, notification: StoredNotification) -> Facts:
     """What a document says of itself, as far as it is known."""
-    profile = service.population.profile(notification.stream)
-    document = None if notification.document is None or profile is None else service.document(notification.document)
-    if profile is None or document is None or document.payload is None:
+    profile = service.profile(notification.stream)
+    is_known = profile is not None or any(each.feed for each in service.settings.stream(notification.stream).sources)
+    document = service.document(notification.document) if is_known and notification.document is not None else None
+    if document is None or document.payload is None:
         return _UNKNOWN
     try:
-        return profile.facts(document.payload)
+        # RSS and Atom mix in one stream.
+        if (profile is None or profile.name in ROOTS) and (entry := entry_content(document.payload)):
+            title = entry.title or " ".join((entry.text or "")[:_TITLE_CHARACTERS].split())
+            return Facts(None, None, title, entry.link, (entry.text,) if entry.text else ())
+        return _UNKNOWN if profile is None else profile.facts(document.payload)
     except DocumentError:
         return _UNKNOWN
-
-
-def _text(text: str) -> str:
-    return escape(_printable(text))
-
-
-def _printable(text: str) -> str:
-    return "".join(character if character.isprintable() or character in "\n\t" else " " for character in text)
