@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-from collections.abc import Awaitable, Callable, Iterator
+import socket
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
@@ -13,12 +14,10 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from aiohttp import web
-from aiohttp.test_utils import TestServer
 
 from sardonyx import Subscription
 from sardonyx.profiles import Profile
-from sardonyx.service import Service, ServiceSettings, outgoing
+from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources import feeds, folders
 from sardonyx.service.sources import run as run_sources
@@ -26,62 +25,11 @@ from sardonyx.service.sources.feeds import FeedReader
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store import tables
-from sardonyx.store.records import StoredDocument
 from tests.service.conftest import soon
+from tests.support.feeds import Site, item, rss, run, stored
 
 CAP = Profile.load("cap")
 STORM = CAP.sample("storm.xml")
-
-
-class Site:
-    """A web site with a feed, on loopback."""
-
-    def __init__(self) -> None:
-        self.pages: dict[str, tuple[int, bytes, dict[str, str]]] = {}
-        self.asked: list[tuple[str, int]] = []
-
-    def put(self, path: str, body: str | bytes, status: int = 200, **headers: str) -> None:
-        text = body.encode() if isinstance(body, str) else body
-        self.pages[path] = (status, text, {name.replace("_", "-"): value for name, value in headers.items()})
-
-    async def answer(self, request: web.Request) -> web.Response:
-        status, body, headers = self.pages.get(request.path, (404, b"", {}))
-        if headers.get("ETag") and request.headers.get("If-None-Match") == headers["ETag"]:
-            status, body = 304, b""
-        self.asked.append((request.path, status))
-        return web.Response(status=status, body=body, headers=headers)
-
-
-def rss(*items: str, title: str = "News") -> str:
-    return f"<rss version='2.0'><channel><title>{title}</title>{''.join(items)}</channel></rss>"
-
-
-def item(guid: str, title: str = "A", link: str = "") -> str:
-    return f"<item><guid>{guid}</guid><title>{title}</title>{f'<link>{link}</link>' if link else ''}</item>"
-
-
-def stored(service: Service) -> list[StoredDocument]:
-    return service.documents(limit=1000)[::-1]
-
-
-def run(
-    folder: Path,
-    test: Callable[[Service, FeedReader, Site], Awaitable[None]],
-    profile: str = "rss",
-    allowed: str = "127.0.0.0/8",
-) -> None:
-    async def go() -> None:
-        site = Site()
-        app = web.Application()
-        app.router.add_route("GET", "/{path:.*}", site.answer)
-        settings = ServiceSettings(data=folder, streams={"s": {"profile": profile}}, allowed_networks=[allowed])
-        service = Service(settings)
-        async with TestServer(app) as server, outgoing.client(settings.allowed_networks) as client:
-            memory = Memory(service, str(server.make_url("/feed")), "s")
-            await test(service, FeedReader(service, client, memory, 60), site)
-        await service.close()
-
-    asyncio.run(go())
 
 
 def test_each_entry_is_published_once_and_again_when_it_changes(tmp_path: Path) -> None:
@@ -304,14 +252,17 @@ def test_a_clock_that_was_set_back_stops_no_feed(tmp_path: Path, monkeypatch: py
     run(tmp_path, test)
 
 
-def test_feeds_of_internal_networks_are_refused_unless_allowed(tmp_path: Path) -> None:
+def test_feeds_of_internal_networks_are_refused_unless_allowed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    look_up = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: look_up("127.0.0.1", *rest))
+
     async def test(service: Service, reader: FeedReader, site: Site) -> None:
         site.put("/feed", rss(item("1")))
         await reader.look()
         assert site.asked == []
         assert "internal address" in (service.sources()[0].error or "")
 
-    run(tmp_path, test, allowed="10.0.0.0/8")
+    run(tmp_path, test, host="intranet.test")
 
 
 @contextmanager

@@ -182,3 +182,20 @@ def test_an_installation_whose_functions_were_dropped(installed: str) -> None:
     with Store(installed) as store, closing(Matcher(store)) as matcher:
         store.register_many([("new", "/new")])
         assert matcher.match_batch(["<new/>"]).ids() == [["new"]]
+
+
+def test_the_upgrade_removes_feed_passwords(old: Database) -> None:
+    url = "http://me:{}@a.example/feed".format
+    for document_id, password in (("o1", "first%25"), ("o2", "second")):
+        sql(
+            old,
+            f"INSERT INTO source (source_id, stream) VALUES ('{url(password)}', 'shop')",
+            f"INSERT INTO source_item VALUES ('{url(password)}', 'shop', '{url(password)}', 'mark')",
+            f"UPDATE document SET document_id = '{url(password)}' WHERE document_id = '{document_id}'",
+            f"UPDATE notification SET document_id = '{url(password)}' WHERE document_id = '{document_id}'",
+        )
+    Store(old).close()
+    assert sql(old, "SELECT source_id, item FROM source_item") == [("http://a.example/feed",) * 2]
+    for table in ("document", "notification"):
+        ids = sql(old, f"SELECT DISTINCT document_id FROM {table} WHERE substr(document_id, 1, 4) = 'http'")
+        assert [each.partition("#")[0] for (each,) in ids] == ["http://a.example/feed"] * 2

@@ -284,7 +284,7 @@ class Service(Queries):
             checks_references=True,
             row_options=True,
             check_area=read_area,
-            namespaces={name: profile.namespaces for name in self.settings.streams if (profile := self.profile(name))},
+            namespaces={name: profile.prefixes for name in self.settings.streams if (profile := self.profile(name))},
         )
         return Registration(self.store, policy, wishes, delay)
 

@@ -17,6 +17,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
+from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.system.locations import local_path
 
@@ -32,25 +33,49 @@ class SourceSettings(Settings, frozen=True):
     60.0
     """
 
-    feed: str | None = Field(default=None, description="The URL of an RSS or Atom feed.")
+    feed: str | None = Field(default=None, repr=False, description="The URL of a feed, a document or an archive.")
     folder: _Folder | None = Field(default=None, description="A folder whose new files are documents.")
     record: str | None = Field(default=None, description="For a folder of dumps: the element that is one document.")
     every_seconds: float | None = Field(
         default=None, ge=1, description="Seconds between two looks at it. By default 60 for a feed, 1 for a folder."
     )
+    repair: bool = Field(default=True, description="Whether a feed that is not well-formed is repaired.")
+    ignore_counters: bool = Field(
+        default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
+    )
+    headers: Mapping[str, str] = Field(
+        default_factory=dict, repr=False, description="Request headers, sent only to the origin of `feed`."
+    )
+    proxy: str | None = Field(
+        default=None, repr=False, description="The URL of an HTTP proxy for a feed and its links."
+    )
+    ca_file: Path | None = Field(default=None, description="PEM certificates to trust, besides those of the system.")
 
     @model_validator(mode="after")
-    def _is_one(self) -> Self:
-        if (self.feed is None) == (self.folder is None):
+    def _check(self) -> Self:
+        if self.feed is None and self.folder is None:
             raise PydanticCustomError("source", "It must have either a feed or a folder")
+        # Pydantic's errors would quote the input, with its secrets.
         if self.record is not None and check_record(self.record) and self.folder is None:
-            raise PydanticCustomError("source", "It must have a folder, for record")
+            raise SettingsError(f"source {self.name}: it must have a folder, for record")
+        if self.folder is not None and (self.feed is not None or self.headers or self.proxy or self.ca_file):
+            raise SettingsError(
+                f"source {self.name}: it must have either a feed or a folder; headers, proxy and ca_file need a feed"
+            )
+        if self.proxy is not None and not re.fullmatch(r"https?://[^/?#\s]+/?", self.proxy):
+            raise SettingsError(f"source {self.name}: proxy must be like http://host:3128, a password percent-encoded")
+        for name, value in self.headers.items():
+            if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII) or not value.isprintable():
+                raise SettingsError(f"source {self.name}: the header {name!r} has a character that HTTP forbids")
         return self
+
+    def __hash__(self) -> int:
+        return hash((self.feed, self.folder))
 
     @property
     def name(self) -> str:
-        """What it is called in the store."""
-        return self.feed or str((self.folder or Path()).absolute())
+        """What it is called in the store, the console and metrics: its path, or its URL without credentials."""
+        return split_credentials(self.feed)[0] if self.feed else str((self.folder or Path()).absolute())
 
     @property
     def seconds(self) -> float:

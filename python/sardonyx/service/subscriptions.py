@@ -59,7 +59,7 @@ class LiveSubscriptions:
         profile = self.profile(subscription.stream)
         if profile is None or subscription.namespaces is not None:
             return subscription
-        return replace(subscription, namespaces=profile.namespaces)
+        return replace(subscription, namespaces=profile.prefixes(subscription.language))
 
     def find(self, subscription_id: str) -> Subscription | None:
         """A subscription; None for one with a delay, which is not in memory."""

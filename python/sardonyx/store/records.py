@@ -313,3 +313,5 @@ class SourceState:
     """Failures in a row."""
     error: str | None
     """Why the last look failed."""
+    repairs: str | None = None
+    """The kinds of faults that were repaired in its last response, separated by spaces."""

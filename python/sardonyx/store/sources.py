@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store.documents import quarantine
 from sardonyx.store.store import Store
-from sardonyx.store.tables import source, source_item
+from sardonyx.store.tables import document, source, source_item
 
 
 def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]]:
@@ -40,3 +40,10 @@ def refuse(store: Store, stream: str, letters: Iterable[DeadLetter]) -> None:
     with store.writing() as connection:
         for letter in letters:
             quarantine(connection, Document(letter.document_id or "", None, stream), letter)
+
+
+def payloads(store: Store, stream: str, document_ids: Iterable[str]) -> list[bytes]:
+    """The payloads of those of a stream's documents that are still stored."""
+    statement = sa.select(document.c.payload).filter_by(stream=stream).where(document.c.document_id.in_(document_ids))
+    with store.reading() as connection:
+        return [bytes(payload) for payload in connection.scalars(statement) if payload]

@@ -68,8 +68,8 @@ class RegistrationPolicy:
     """Whether the columns `endpoint`, `area`, `delay_seconds` and `expect_every_seconds` of a batch count."""
     check_area: Callable[[str], object] = lambda _area: None
     """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
-    namespaces: Mapping[str, Namespaces] = field(default_factory=dict)
-    """By stream, the prefixes of subscriptions that bring none."""
+    namespaces: Mapping[str, Callable[[str], Namespaces]] = field(default_factory=dict)
+    """By stream, the prefixes of subscriptions that bring none, given their language."""
 
 
 class Registration:
@@ -151,8 +151,10 @@ class Registration:
         columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
         columns["language"] = pc.fill_null(fields["language"], "xpath")
         for stream, prefixes in self._policy.namespaces.items():
-            default = pc.if_else(pc.equal(fields["stream"], stream), json.dumps(dict(prefixes)), None)
-            columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
+            for language in ("xpath", "xquery", "xscl"):
+                applies = pc.and_(pc.equal(fields["stream"], stream), pc.equal(columns["language"], language))
+                default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
+                columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
         for name, type_ in zip(OPTIONS.names, OPTIONS.types, strict=True):
             is_given = self._policy.row_options and name in given.column_names
             columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)

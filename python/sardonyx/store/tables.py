@@ -339,8 +339,13 @@ source = Table(
     Column("due_at", MOMENT),
     Column("failures", Integer, nullable=False, server_default="0"),
     Column("error", Text),
+    Column("repairs", Text),
 )
-"""What the service knows of feeds and folders that it reads. `source_id` is the URL or the path."""
+"""What the service knows of feeds and folders that it reads.
+
+`source_id` is the path, or the URL without credentials. `repairs` names the faults repaired in the last response,
+separated by spaces.
+"""
 
 source_item = Table(
     "source_item",

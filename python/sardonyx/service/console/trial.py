@@ -178,7 +178,7 @@ class Trial:
             raise UnknownSubscriptionError(f"there is no subscription {subscription_id!r}")
         subscription = known.subscription
         profile = self._service.profile(subscription.stream)
-        usual = {} if profile is None else profile.namespaces
+        usual = {} if profile is None else profile.prefixes(subscription.language)
         own = {prefix: uri for prefix, uri in (subscription.namespaces or {}).items() if usual.get(prefix) != uri}
         return replace(
             fields,
@@ -230,7 +230,7 @@ class Trial:
 
     def _draft(self, fields: Fields) -> Subscription:
         profile = self._profile(fields)
-        namespaces = {**(profile.namespaces if profile else {}), **_as_namespaces(fields.prefixes)}
+        namespaces = {**(profile.prefixes(fields.language) if profile else {}), **_as_namespaces(fields.prefixes)}
         name = fields.subscription_id.strip() or "draft"
         draft = Subscription(name, fields.query.strip(), fields.language, namespaces or None, fields.stream or None)
         known = self._changed(fields)

@@ -83,7 +83,8 @@ class _State(Collector):
         """The state as it is."""
         stats = self._broker().stats()
         totals = self._queries.delivery_totals()
-        reached = {each.source_id: each.succeeded_at for each in self._queries.sources()}
+        sources = self._queries.sources()
+        reached = {each.source_id: each.succeeded_at for each in sources}
         for name, text, value in (
             ("sardonyx_subscriptions", "Subscriptions that are matched.", stats["subscriptions"]),
             ("sardonyx_index_bytes", "Size of the index.", stats["index_bytes"]),
@@ -107,3 +108,9 @@ class _State(Collector):
         for source, moment in reached.items():
             success.add_metric([source], 0 if moment is None else moment.timestamp())
         yield success
+        repaired = GaugeMetricFamily(
+            "sardonyx_source_repaired", "1 for each kind of repair that a feed needs.", labels=["source", "kind"]
+        )
+        for labels in sorted({(each.source_id, kind) for each in sources for kind in (each.repairs or "").split()}):
+            repaired.add_metric(labels, 1)
+        yield repaired

@@ -4,56 +4,68 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from ipaddress import IPv4Network, IPv6Network, ip_network
-from urllib.parse import urlsplit
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import aclosing
 
-from sardonyx.service import outgoing
 from sardonyx.service.service import Service
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.feeds import FeedReader
+from sardonyx.service.sources.fetching import FeedPool, origin
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
 
 __all__ = ["run"]
 
 _logger = logging.getLogger("sardonyx")
+_START_GAP_SECONDS = 0.02
+_HOST_START_GAP_SECONDS = 0.1
 
 
 async def run(service: Service) -> None:
-    """Follow all sources of the settings until it is cancelled; none waits for another."""
-    async with asyncio.TaskGroup() as readers:
-        for stream, settings in service.settings.streams.items():
-            for source in settings.sources:
-                readers.create_task(_follow(service, stream, source))
+    """Follow all sources of the settings until it is cancelled."""
+    sources = [(stream, source) for stream, each in service.settings.streams.items() for source in each.sources]
+    names: Counter[tuple[str, str]] = Counter()
+    async with aclosing(FeedPool(service.settings)) as pool, asyncio.TaskGroup() as readers:
+        for (stream, source), delay in zip(sources, _start_delays([source for _, source in sources]), strict=True):
+            # One URL may serve different feeds to different accounts.
+            names[stream, source.name] += 1
+            count = names[stream, source.name]
+            name = f"{source.name} ({count})" if source.feed and count > 1 else source.name
+            readers.create_task(_follow(service, pool, stream, source, name, delay))
 
 
-async def _follow(service: Service, stream: str, source: SourceSettings) -> None:
+def _start_delays(sources: Sequence[SourceSettings]) -> Iterator[float]:
+    """Seconds until each source's first poll: few feeds start at once, many are spread over their interval.
+
+    >>> list(_start_delays([SourceSettings(feed=f"https://{host}.example/") for host in "aaba"]))
+    [0.0, 0.1, 0.04, 0.2]
+    """
+    hosts = [origin(source.name) for source in sources]
+    totals, started = Counter(hosts), Counter(hosts[:0])
+    for number, (source, host) in enumerate(zip(sources, hosts, strict=True)):
+        overall = number * min(_START_GAP_SECONDS, source.seconds / len(sources))
+        at_host = started[host] * min(_HOST_START_GAP_SECONDS, source.seconds / totals[host])
+        started[host] += 1
+        yield 0 if host is None else max(overall, at_host)
+
+
+async def _follow(
+    service: Service, pool: FeedPool, stream: str, source: SourceSettings, name: str, delay: float
+) -> None:
     """Read one source until this is cancelled.
 
     If it fails, it begins anew with what the store remembers: a disk that was full for a moment must not end it.
     """
     while True:
+        await asyncio.sleep(delay)
         try:
-            memory = await asyncio.to_thread(Memory, service, source.name, stream)
+            async with pool.workers:
+                memory = await asyncio.to_thread(Memory, service, name, stream)
             if source.feed is None:
                 await FolderReader(service, memory, source.seconds, source.record).run()
             else:
-                networks = (*service.settings.allowed_networks, *own_network(source.feed))
-                async with outgoing.client(networks) as client:
-                    await FeedReader(service, client, memory, source.seconds).run()
+                await FeedReader(service, pool, memory, source).run()
         except Exception:
-            _logger.exception("reading %s failed, and is tried again in %g s", source.name, source.seconds)
-        await asyncio.sleep(source.seconds)
-
-
-def own_network(url: str) -> tuple[IPv4Network | IPv6Network, ...]:
-    """The address that the settings name in the URL of a feed: whoever writes it there allows it for this feed.
-
-    >>> own_network("http://127.0.0.1:8000/alerts.rss"), own_network("https://example.org/alerts.rss")
-    ((IPv4Network('127.0.0.1/32'),), ())
-    """
-    host = urlsplit(url).hostname or ""
-    try:
-        return (ip_network("127.0.0.1" if host == "localhost" else host),)
-    except ValueError:
-        return ()
+            _logger.exception("reading %s failed, and is tried again in %g s", name, source.seconds)
+        delay = source.seconds

@@ -40,6 +40,8 @@ class Memory:
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at
         self.checked_at: datetime | None = row.checked_at
+        self.repairs: str | None = row.repairs
+        self._written: tuple[str | None, str | None] = (row.error, row.repairs)
         self._written_at: datetime | None = None
 
     @property
@@ -47,8 +49,13 @@ class Memory:
         """The items that were in the source at the last look."""
         return {item: mark for item, mark in self.items.items() if item not in self._gone}
 
-    def keep(self, items: Mapping[str, str], error: str | None, next_look: timedelta) -> None:
-        """Write down the items that are published now, all others being gone, and how it went."""
+    def keep(
+        self, items: Mapping[str, str], error: str | None, next_look: timedelta, *, is_partial: bool = False
+    ) -> None:
+        """Write down the items that are published now, all others being gone, and how it went.
+
+        An error that `is_partial` concerns single items, and does not count as a failure of the source.
+        """
         now = self._service.clock.now()
         changed = {item: mark for item, mark in items.items() if self.items.get(item) != mark or item in self._gone}
         all_gone = {item: self._gone.get(item, int(now.timestamp())) for item in self.items.keys() - items.keys()}
@@ -56,9 +63,9 @@ class Memory:
         gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
         changed |= {item: f"{self.items[item]}{_GONE}{since}" for item, since in gone.items() if item not in self._gone}
         forgotten = all_gone.keys() - gone.keys()
-        self.failures = 0 if error is None else self.failures + 1
+        self.failures = 0 if error is None or is_partial else self.failures + 1
         self.due_at = now + next_look
-        is_quiet = not changed and not forgotten and error is None
+        is_quiet = not changed and not forgotten and error is None and self._written == (None, self.repairs)
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
             return
         values: dict[str, Any] = {
@@ -68,10 +75,11 @@ class Memory:
             "due_at": self.due_at,
             "failures": self.failures,
             "error": error,
+            "repairs": self.repairs,
         }
         if error is None:
             values["succeeded_at"] = now
         sources.save(self._service.store, self.source_id, self.stream, values, changed, forgotten)
         self.items = {**{item: self.items[item] for item in gone}, **items}
         self._gone = gone
-        self._written_at = now
+        self._written_at, self._written = now, (error, self.repairs)

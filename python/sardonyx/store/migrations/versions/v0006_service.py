@@ -3,6 +3,8 @@
 import sqlalchemy as sa
 from alembic import op
 
+from sardonyx.store.migrations.feed_credentials import remove_feed_credentials
+
 revision = "0006"
 down_revision = "0005"
 
@@ -13,6 +15,7 @@ def upgrade() -> None:
     """Apply each addition."""
     _add_secret_expiry()
     _add_document_aliases()
+    _upgrade_sources()
 
 
 def _add_secret_expiry() -> None:
@@ -29,3 +32,8 @@ def _add_document_aliases() -> None:
         sa.ForeignKeyConstraint(["document"], ["document.number"], name=f"{name}_document_fkey", ondelete="CASCADE"),
     )
     op.create_index(f"{name}_alias_document", name, ["alias", "document"])
+
+
+def _upgrade_sources() -> None:
+    op.add_column("source", sa.Column("repairs", sa.Text))
+    remove_feed_credentials(op.get_bind())

@@ -1,0 +1,176 @@
+"""HTTP for feeds: shared connections, redirects, credentials, proxies and a bound for each host."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import ssl
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from pathlib import Path
+from urllib.parse import unquote, urljoin, urlsplit
+from weakref import WeakValueDictionary
+
+import aiohttp
+
+from sardonyx.inputs.feeds.links import split_credentials
+from sardonyx.service import outgoing
+from sardonyx.service.resolver import Resolver
+from sardonyx.service.settings import ServiceSettings, SourceSettings
+
+__all__ = ["FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
+
+REQUESTS_PER_HOST = 8
+_WORKERS = 4
+_TIMEOUT = aiohttp.ClientTimeout(total=120, sock_connect=20, sock_read=30)
+_MAX_REDIRECTS = 5
+_ANYWHERE = (IPv4Network("0.0.0.0/0"), IPv6Network("::/0"))
+
+Origin = tuple[str, str, int]
+
+
+class FetchError(Exception):
+    """Why a URL gave nothing usable, with the response's `Retry-After`."""
+
+    def __init__(self, message: str, retry_after: str | None = None) -> None:
+        super().__init__(message)
+        self.retry_after = retry_after
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """A response with the status 200."""
+
+    url: str
+    """After redirects, without credentials."""
+    payload: bytes
+    headers: Mapping[str, str]
+
+
+def origin(url: str) -> Origin | None:
+    """Scheme, host and port; None unless it is a valid HTTP URL."""
+    with suppress(ValueError, KeyError):
+        parts = urlsplit(split_credentials(url)[0])
+        default_port = {"http": 80, "https": 443}[parts.scheme]
+        if parts.hostname:
+            return parts.scheme, parts.hostname, parts.port or default_port
+    return None
+
+
+def own_network(url: str) -> tuple[IPv4Network | IPv6Network, ...]:
+    """The address that the settings name in the URL of a feed: whoever writes it there allows it for this feed.
+
+    >>> own_network("http://127.0.0.1:8000/alerts.rss"), own_network("https://example.org/alerts.rss")
+    ((IPv4Network('127.0.0.1/32'),), ())
+    """
+    with suppress(ValueError):
+        if found := origin(url):
+            return (ip_network("127.0.0.1" if found[1] == "localhost" else found[1]),)
+    return ()
+
+
+class FeedPool:
+    """What all feeds share. Use it on one event loop, and close it."""
+
+    def __init__(self, settings: ServiceSettings) -> None:
+        self.settings = settings
+        self.resolver = Resolver()
+        self.workers = asyncio.Semaphore(_WORKERS)
+        """Held while parsing or storing, so that feeds leave threads to the rest of the service."""
+        self._hosts: WeakValueDictionary[Origin, asyncio.Semaphore] = WeakValueDictionary()
+        self._connectors: dict[tuple[outgoing.Networks, Path | None], aiohttp.TCPConnector] = {}
+
+    def slot(self, host: Origin) -> asyncio.Semaphore:
+        """Held during a request."""
+        return self._hosts.setdefault(host, asyncio.Semaphore(REQUESTS_PER_HOST))
+
+    def connector(self, networks: outgoing.Networks, ca_file: Path | None) -> aiohttp.TCPConnector:
+        """Connections are checked when they are opened, so only feeds with equal permissions share them."""
+        key = (networks, ca_file)
+        if key not in self._connectors:
+            tls = None
+            if ca_file is not None:
+                tls = ssl.create_default_context()
+                try:
+                    tls.load_verify_locations(ca_file)
+                except OSError as error:
+                    raise FetchError(f"ca_file {ca_file} must hold PEM certificates: {error.strerror}") from None
+            self._connectors[key] = outgoing.connector(networks, self.resolver, tls)
+        return self._connectors[key]
+
+    async def aclose(self) -> None:
+        """Close all connections."""
+        await asyncio.gather(*(connector.close() for connector in self._connectors.values()))
+
+
+class Fetcher:
+    """Fetches one source's feed and the links in it."""
+
+    def __init__(self, pool: FeedPool, source: SourceSettings) -> None:
+        assert source.feed is not None
+        self._pool = pool
+        self._source = source
+        self._origin = origin(source.feed)
+        self._networks = (*pool.settings.allowed_networks, *own_network(source.feed))
+        self._private_headers = _basic_auth(source.feed) | {name.title(): each for name, each in source.headers.items()}
+        # Some servers set a cookie and redirect to themselves.
+        self._cookies = aiohttp.CookieJar()
+
+    async def get(self, url: str, headers: Mapping[str, str]) -> Response | None:
+        """None if it is not modified. Raises `FetchError`.
+
+        Redirects are followed here, not by aiohttp, which would pass the source's headers on to other origins.
+        """
+        name = split_credentials(url)[0]
+        try:
+            for _ in range(_MAX_REDIRECTS + 1):
+                outcome = await self._request(url, headers)
+                if not isinstance(outcome, str):
+                    return outcome
+                url = urljoin(url, outcome)
+        except TimeoutError:
+            raise FetchError(f"{name} did not answer in time") from None
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            route = "" if self._source.proxy is None else f" through {split_credentials(self._source.proxy)[0]}"
+            raise FetchError(f"{name}{route}: {outgoing.reason(error)}") from None
+        raise FetchError(f"{name} redirects more than {_MAX_REDIRECTS} times")
+
+    async def _request(self, target: str, headers: Mapping[str, str]) -> Response | str | None:
+        """A redirect gives its `Location`."""
+        url, host, proxy = split_credentials(target)[0], origin(target), self._source.proxy
+        if host is None:
+            raise FetchError(f"{url!r} is not an http or https URL")
+        if proxy is not None:
+            await outgoing.check_proxied(url, self._networks, self._pool.resolver)
+        headers = {**headers, **(self._private_headers if host == self._origin else {}), **_basic_auth(target)}
+        # With a proxy, the only peer is the one that the settings name.
+        connector = self._pool.connector(self._networks if proxy is None else _ANYWHERE, self._source.ca_file)
+        async with (
+            self._pool.slot(host),
+            outgoing.session(connector, connector_owner=False, cookie_jar=self._cookies) as session,
+            session.get(url, headers=headers, proxy=proxy, timeout=_TIMEOUT, allow_redirects=False) as response,
+        ):
+            if response.status in (301, 302, 303, 307, 308) and "Location" in response.headers:
+                return response.headers["Location"]
+            if response.status == 304:
+                return None
+            if response.status != 200:
+                reason = f"{url} answered {response.status} {response.reason or ''}".rstrip()
+                raise FetchError(reason, response.headers.get("Retry-After"))
+            payload, limit = bytearray(), self._pool.settings.broker.limits.document_bytes
+            async for chunk in response.content.iter_chunked(65_536):
+                payload += chunk
+                if len(payload) > limit:
+                    raise FetchError(f"{url} has more than {limit:,} bytes; raise broker.limits.document_bytes")
+            return Response(url, bytes(payload), response.headers)
+
+
+def _basic_auth(url: str) -> dict[str, str]:
+    credentials = split_credentials(url)[1]
+    if not credentials:
+        return {}
+    text = unquote(credentials if ":" in credentials else f"{credentials}:")
+    encoded = text.encode("latin-1" if max(text) <= "\xff" else "utf-8")
+    return {"Authorization": f"Basic {base64.b64encode(encoded).decode()}"}

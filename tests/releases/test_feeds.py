@@ -1,0 +1,68 @@
+"""After an upgrade from f61aa92, feeds republish nothing, and their passwords are gone from the store."""
+
+import asyncio
+import lzma
+import sqlite3
+from contextlib import aclosing, closing
+from pathlib import Path
+
+import pytest
+
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.settings import SourceSettings
+from sardonyx.service.sources.feeds import FeedReader
+from sardonyx.service.sources.fetching import FeedPool
+from sardonyx.service.sources.memory import Memory
+from tests.releases.writers.feeds import STREAMS, pages
+from tests.support.feeds import serving, stored
+
+FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "feeds" / "sardonyx.db.xz"
+
+
+@pytest.fixture
+def old(tmp_path):
+    (tmp_path / "sardonyx.db").write_bytes(lzma.decompress(FIXTURE.read_bytes()))
+    with closing(sqlite3.connect(tmp_path / "sardonyx.db", isolation_level=None)) as connection:
+        yield connection
+
+
+@pytest.mark.parametrize(
+    ("entries", "views", "is_expired"),
+    [(2, 1, False), (2, 1, True), (2, 9, False), (3, 9, False)],
+    ids=["unchanged", "documents expired", "counters changed", "one more entry"],
+)
+def test_only_what_is_new_is_published(old, tmp_path, entries, views, is_expired):
+    urls = dict(old.execute("SELECT stream, source_id FROM source"))
+    if is_expired:
+        old.executescript("DELETE FROM notification; DELETE FROM document")
+
+    async def poll(entries, views):
+        settings = ServiceSettings(data=tmp_path, streams={name: {"profile": STREAMS[name]} for name in STREAMS})
+        service = Service(settings)
+        before = len(stored(service))
+        async with serving() as site, aclosing(FeedPool(settings)) as pool:
+            for path, (body, charset) in pages(entries, views).items():
+                site.put(f"/{path}", body, Content_Type=f"text/xml; charset={charset or ''}")
+            for stream, url in urls.items():
+                # As a proxy the site answers for the port that the release saw.
+                source = SourceSettings(feed=url, proxy=site.url)
+                await FeedReader(service, pool, Memory(service, source.name, stream), source).look()
+        new, errors = stored(service)[before:], [each.error for each in service.sources()]
+        await service.close()
+        assert errors == [None] * len(STREAMS)
+        return sorted(each.stream for each in new)
+
+    assert asyncio.run(poll(entries, views)) == sorted(STREAMS) * (entries - 2)
+    assert asyncio.run(poll(entries + 1, views + 1)) == sorted(STREAMS)
+
+
+def test_passwords_are_removed_and_nothing_else(old, tmp_path):
+    kept = (
+        "SELECT d.number, d.payload, n.notification_id FROM document AS d "
+        "JOIN notification AS n ON n.document = d.number AND n.document_id = d.document_id ORDER BY 1"
+    )
+    before = old.execute(kept).fetchall()
+    assert "s3cret" in "".join(old.iterdump())
+    asyncio.run(Service(ServiceSettings(data=tmp_path)).close())
+    assert "s3cret" not in "".join(old.iterdump())
+    assert old.execute(kept).fetchall() == before != []

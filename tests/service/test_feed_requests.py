@@ -1,0 +1,220 @@
+"""Outgoing requests: backoff, headers, cookies, proxies, TLS, DNS, and many feeds at once."""
+
+import asyncio
+import socket
+import ssl
+import subprocess
+import threading
+from contextlib import aclosing, asynccontextmanager, closing
+from datetime import timedelta
+from functools import partial
+
+import aiohttp
+import pytest
+from aiohttp import web
+
+from sardonyx import Document
+from sardonyx.errors import SettingsError
+from sardonyx.service import ServiceSettings, outgoing, resolver, sources
+from sardonyx.service.settings import SourceSettings
+from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import make, soon
+from tests.support.feeds import item, rss, run, serving, stored
+
+
+async def fetch(feed, **options):
+    async with aclosing(FeedPool(ServiceSettings())) as pool:
+        return await Fetcher(pool, SourceSettings(feed=feed, **options)).get(feed, {})
+
+
+@asynccontextmanager
+async def polling(folder, feeds):
+    service = make(folder, streams={"s": {"sources": feeds}})
+    task = asyncio.create_task(sources.run(service))
+    try:
+        yield service
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+        await service.close()
+
+
+def test_a_dead_link_is_no_failure_of_the_feed(tmp_path):
+    async def test(service, reader, site):
+        site.put("/feed", rss(item("1", link="/gone")))
+        for _ in range(8):
+            assert await reader.look() == timedelta(seconds=60)
+        assert "answered 404" in service.sources()[0].error
+        site.put("/feed", "", 503)
+        assert 96 <= (await reader.look()).total_seconds() <= 144
+
+    run(tmp_path, test, "cap")
+
+
+def test_a_link_is_not_fetched_before_its_retry_after(tmp_path):
+    async def test(service, reader, site):
+        site.put("/busy", "", 429, Retry_After="3500")
+        for edit, requests in enumerate((1, 1, 1, 1, 2)):
+            site.put("/feed", rss(item("1", str(edit), "/busy")))
+            await reader.look()
+            assert site.asked.count(("/busy", 429)) == requests
+            service.clock.move(timedelta(minutes=15))
+
+    run(tmp_path, test, "cap", clock=SimulatedClock())
+
+
+def test_headers_and_passwords_stay_with_their_origin(tmp_path):
+    async def test(service, reader, site):
+        async with serving() as other:
+            site.put("/feed", "", 302, Location=f"{other.url}/moved")
+            other.put("/moved", rss(item("1", link="/a"), item("2", link=f"{site.url}/b")))
+            await reader.look()
+        for server, expected in ((site, ("k", True)), (other, (None, False))):
+            assert [(each.get("X-Key"), "Authorization" in each) for each in server.headers] == [expected] * 2
+
+    run(tmp_path, test, "cap", host="me:word@127.0.0.1", headers={"x-key": "k"})
+
+
+def test_cookies_are_not_shared():
+    async def test():
+        async with serving() as site, aclosing(FeedPool(ServiceSettings())) as pool:
+            site.put("/", "", Set_Cookie="a=1")
+            url = site.url.replace("127.0.0.1", "localhost")
+            async with outgoing.client(own_network(url)) as client:
+                for _ in range(2):
+                    (await client.post(url)).release()
+            one, another = (Fetcher(pool, SourceSettings(feed=url)) for _ in range(2))
+            for fetcher in (one, another, one):
+                await fetcher.get(url, {})
+        assert [each.get("Cookie") for each in site.headers] == [None] * 4 + ["a=1"]
+
+    asyncio.run(test())
+
+
+def test_a_proxy_gets_no_internal_target(monkeypatch):
+    look_up = socket.getaddrinfo
+
+    def names(host, *rest):
+        if host == "feeds.test":
+            raise socket.gaierror(socket.EAI_NONAME, "only the proxy knows it")
+        return look_up("127.0.0.1", *rest)
+
+    monkeypatch.setattr(socket, "getaddrinfo", names)
+
+    async def test():
+        async with serving() as proxy:
+            through = partial(fetch, proxy=proxy.url.replace("//", "//me:s3cret@"))
+            proxy.put("/feed", "<a/>")
+            assert (await through("http://feeds.test/feed")).payload == b"<a/>"
+            assert proxy.headers[0]["Proxy-Authorization"] == "Basic bWU6czNjcmV0"
+            for host in ("127.0.0.1", "intranet.test"):
+                proxy.put("/feed", "", 302, Location=proxy.url.replace("127.0.0.1", host))
+                with pytest.raises(FetchError, match="internal address"):
+                    await through("http://feeds.test/feed")
+            assert {each["Host"] for each in proxy.headers} == {"feeds.test"}
+            with pytest.raises(FetchError, match="the proxy answered 404") as refused:
+                await through("https://feeds.test/feed", headers={"X-Key": "k"})
+            assert "s3cret" not in str(refused.value)
+            assert "X-Key" not in proxy.headers[-1]
+        with pytest.raises(FetchError, match="DNS lookup failed"):
+            await fetch("http://feeds.test/feed")
+
+    asyncio.run(test())
+
+
+def test_tls_errors_name_their_cause_and_a_ca_file_is_trusted(tmp_path):
+    certificate, key = tmp_path / "site.pem", tmp_path / "site.key"
+    command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=site -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run([*command.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate, key)
+
+    async def test():
+        async with serving(ssl=context) as site, serving() as plain:
+            site.put("/", "<a/>")
+            assert (await fetch(site.url, ca_file=certificate)).payload == b"<a/>"
+            with pytest.raises(FetchError, match=r"certificate is not trusted: self.signed"):
+                await fetch(site.url)
+            with pytest.raises(FetchError, match="TLS failed"):
+                await fetch(plain.url.replace("http", "https"))
+            with pytest.raises(FetchError, match=r"site\.key must hold PEM certificates"):
+                await fetch(site.url, ca_file=key)
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("wrong", [{"proxy": "socks5://a:s3cret@b"}, {"headers": {"A": "s3cret\n"}}, {"folder": "in"}])
+def test_wrong_settings_are_refused_without_their_secrets(wrong):
+    with pytest.raises(SettingsError, match="source http://b") as refused:
+        ServiceSettings(streams={"s": {"sources": [{"feed": "http://a:s3cret@b", **wrong}]}})
+    assert "s3cret" not in str(refused.value)
+
+
+def test_accounts_on_one_host_are_polled_apart_and_a_few_at_a_time(tmp_path):
+    async def test():
+        arrived, may_answer = [], asyncio.Event()
+
+        async def answer(request):
+            arrived.append(request)
+            await may_answer.wait()
+            return web.Response(text=rss(item(request.headers["Account"])))
+
+        async with serving() as site:
+            site.answer = answer
+            feeds = [{"feed": site.url, "headers": {"Account": str(n)}, "every_seconds": 1} for n in range(20)]
+            async with polling(tmp_path, feeds) as service:
+                await soon(lambda: len(service.sources()) == 20 and len(arrived) >= REQUESTS_PER_HOST)
+                may_answer.set()
+                assert len(arrived) == REQUESTS_PER_HOST
+                await soon(lambda: len(stored(service)) == 20)
+
+    asyncio.run(test())
+
+
+class NameServer(asyncio.DatagramProtocol):
+    """Knows `good.test` as 127.0.0.1, and never answers for other names."""
+
+    def connection_made(self, transport):
+        self.transport = transport
+
+    def datagram_received(self, query, client):
+        question = query[12 : query.index(b"\0", 12) + 5]
+        if question.startswith(b"\4good"):
+            is_ipv4 = question[-3] == 1
+            header = query[:2] + bytes([0x81, 0x80, 0, 1, 0, is_ipv4, 0, 0, 0, 0])
+            record = bytes([0xC0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1])
+            self.transport.sendto(header + question + record * is_ipv4, client)
+
+
+def test_hanging_lookups_stop_neither_other_feeds_nor_publishing(tmp_path, monkeypatch):
+    ended = threading.Event()
+
+    def hang(*_):
+        ended.wait()
+        raise socket.gaierror(socket.EAI_AGAIN, "no answer")
+
+    async def test():
+        names, _ = await asyncio.get_running_loop().create_datagram_endpoint(NameServer, ("127.0.0.1", 0))
+        address = "{}:{}".format(*names.get_extra_info("sockname"))
+        shared = aiohttp.AsyncResolver(nameservers=[address])
+        close, shared.close = shared.close, partial(asyncio.sleep, 0)
+        monkeypatch.setattr(resolver, "AsyncResolver", lambda: shared)
+        monkeypatch.setattr(socket, "getaddrinfo", hang)
+        threads = threading.active_count()
+        with closing(names):
+            async with serving() as site:
+                site.put("/", rss(item("1")))
+                hosts = [*(f"hangs-{number}.test" for number in range(100)), "good.test"]
+                feeds = [{"feed": site.url.replace("127.0.0.1", host), "every_seconds": 1} for host in hosts]
+                async with polling(tmp_path, feeds) as service:
+                    await soon(lambda: stored(service))
+                    await service.publish(Document("posted", "<a/>"))
+                    assert len(stored(service)) == 2
+                    assert threading.active_count() - threads < 25
+            await close()
+
+    try:
+        asyncio.run(test())
+    finally:
+        ended.set()

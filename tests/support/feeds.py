@@ -1,0 +1,93 @@
+"""Feeds for tests, a site on loopback that serves them, and a reader that polls it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.settings import SourceSettings
+from sardonyx.service.sources.feeds import FeedReader
+from sardonyx.service.sources.fetching import FeedPool
+from sardonyx.service.sources.memory import Memory
+from sardonyx.store.records import StoredDocument
+from tests.service.clock import SimulatedClock
+
+
+class Site:
+    """Serves what was `put`. It ignores the host, so it also stands in for a proxy."""
+
+    def __init__(self) -> None:
+        self.url = ""
+        self.pages: dict[str, tuple[int, bytes, dict[str, str]]] = {}
+        self.asked: list[tuple[str, int]] = []
+        self.headers: list[Mapping[str, str]] = []
+
+    def put(self, path: str, body: str | bytes, status: int = 200, **headers: str) -> None:
+        text = body.encode() if isinstance(body, str) else body
+        self.pages[path] = (status, text, {name.replace("_", "-"): value for name, value in headers.items()})
+
+    async def answer(self, request: web.BaseRequest) -> web.Response:
+        status, body, headers = self.pages.get(request.path, (404, b"", {}))
+        if headers.get("ETag") and request.headers.get("If-None-Match") == headers["ETag"]:
+            status, body = 304, b""
+        self.asked.append((request.path, status))
+        self.headers.append(request.headers)
+        return web.Response(status=status, body=body, headers=headers)
+
+
+@asynccontextmanager
+async def serving(**options: Any) -> AsyncIterator[Site]:
+    site = Site()
+    server = RawTestServer(lambda request: site.answer(request))
+    await server.start_server(**options)
+    async with server:
+        site.url = str(server.make_url(""))
+        yield site
+
+
+def rss(*items: str, title: str = "News") -> str:
+    return f"<rss version='2.0'><channel><title>{title}</title>{''.join(items)}</channel></rss>"
+
+
+def item(guid: str, title: str = "A", link: str = "", more: str = "") -> str:
+    return f"<item><guid>{guid}</guid><title>{title}</title>{f'<link>{link}</link>' if link else ''}{more}</item>"
+
+
+def atom(*entries: str, attributes: str = "", namespace: str = "http://www.w3.org/2005/Atom") -> str:
+    return f"<feed xmlns='{namespace}' {attributes}>{''.join(f'<entry>{each}</entry>' for each in entries)}</feed>"
+
+
+def stored(service: Service) -> list[StoredDocument]:
+    return service.documents(limit=1000)[::-1]
+
+
+def run(
+    folder: Path,
+    test: Callable[[Service, FeedReader, Site], Awaitable[None]],
+    profile: str | None = "rss",
+    *,
+    host: str = "127.0.0.1",
+    clock: SimulatedClock | None = None,
+    **options: Any,
+) -> None:
+    """Call `test` with a reader of the site's `/feed` into the stream `s`; `options` are those of the source."""
+
+    async def go() -> None:
+        async with serving() as site:
+            source = SourceSettings(feed=f"{site.url.replace('127.0.0.1', host)}/feed", **options)
+            settings = ServiceSettings(data=folder, streams={"s": {"profile": profile, "sources": [source]}})
+            service = Service(settings, clock)
+            try:
+                async with aclosing(FeedPool(settings)) as pool:
+                    await test(service, FeedReader(service, pool, Memory(service, source.name, "s"), source), site)
+            finally:
+                await service.close()
+
+    asyncio.run(go())
