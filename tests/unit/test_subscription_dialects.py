@@ -71,12 +71,14 @@ FILES: dict[str, tuple[str | bytes, str, str]] = {
     "cr-cr-lf.csv": (table().replace("\n", "\r\r\n"), ":5", ""),
     "utf-16.csv": (table("\t").encode("utf-16"), ":5", ""),
     "utf-16-unmarked.csv": (table().encode("utf-16-be"), ":5", ""),
-    "windows.csv": (table().encode("cp1252"), ":5", ":4: not UTF-8, so read as Windows-1252"),
+    "windows.csv": (table().encode("cp1252"), ":5", ":4: not UTF-8, so read as Windows-1252 ('Zürich')"),
     "gzip.csv": (gzip.compress(table().encode()), ":5", ""),
     "bzip2.csv": (bz2.compress(table().encode()), ":5", ""),
     "cr.jsonl": (JSONL.replace("\n", "\r"), ":4", ""),
     "camel-case.jsonl": (JSONL.replace("subscription_id", "subscriptionId"), ":4", ""),
     "export.jsonl": (JSONL.replace("}", ', "number": 1, "endpoint": "e"}'), ":4", "only the service uses endpoint"),
+    "language.jsonl": (JSONL.replace("}", ', "language": "XPath "}'), ":4", ""),
+    "array.jsonl": (json.dumps(OBJECTS, indent=1), ":17", ""),
     "array.json": (json.dumps(OBJECTS, indent=1), ":17", ""),
     "long.json": (json.dumps([{**row, "description": "é" * 50_000} for row in OBJECTS], indent=1), ":20", ""),
     "wrapped.json": (json.dumps({"subscriptions": OBJECTS, "namespaces": {"p": "urn:p"}}, indent=1), ":18", ""),
@@ -123,6 +125,7 @@ def test_ids_of_a_text_file_are_its_lines(end: str, encoding: str, tmp_path: Pat
         ("s.json", '[\n{"id": 1, "query": "/a"},\n{"id": 2,\n "query" "/a"}]', ":4: not valid JSON"),
         ("s.json", '[\n{"id": 1, "query": "/a"}\n', ":3: not valid JSON: expected ',', found the end"),
         ("s.yaml", "- {id: 1, query: /a}\n---\n- {id: 2, query: /a}", ":2: a second YAML document"),
+        ("s.json", "// mine\n[]", ":1: not valid JSON: expected '[', found '// mine"),
         ("s.xlsx", "id,query\n", ": cannot be read as an unencrypted .xlsx workbook"),
     ],
 )
@@ -130,6 +133,11 @@ def test_errors_name_cause_and_line(name: str, content: str | bytes, message: st
     with pytest.raises(SubscriptionFileError) as raised:
         open_broker(write(tmp_path / name, content))
     assert raised.value.message.startswith(f"{tmp_path / name}{message}")
+
+
+def test_no_break_spaces_in_yaml_are_named(tmp_path: Path) -> None:
+    with pytest.raises(SubscriptionFileError, match=r"s\.yaml:2: .*no-break spaces"):
+        open_broker(write(tmp_path / "s.yaml", "- id:\u00a01\n  query: /a"))
 
 
 def test_exact_column_names_win(tmp_path: Path) -> None:

@@ -51,7 +51,7 @@ def pairs(what: str) -> Callable[[click.Context, click.Parameter, tuple[str, ...
 
 def sources_option(others: str = "or a folder of these") -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """The option `-s`; `others` is what it takes besides files."""
-    kinds = f".txt (an XPath a line), .xq (one XQuery), .csv, .jsonl, .yaml, .parquet, {others}"
+    kinds = f".txt (an XPath a line), .xq (one XQuery), .csv, .tsv, .xlsx, .json, .jsonl, .yaml, .parquet, {others}"
     return click.option(
         "-s", "--subscriptions", "sources", type=SOURCES, multiple=True, required=True,
         help=f"Subscriptions: {kinds}. May be repeated.",

@@ -33,6 +33,7 @@ __all__ = [
     "is_header",
     "places",
     "read_header",
+    "with_plain_languages",
 ]
 
 _T = TypeVar("_T")
@@ -127,13 +128,18 @@ def as_cell(value: object) -> str:
     return json.dumps(value, separators=(",", ":"), default=str)
 
 
+def with_plain_languages(table: pa.Table) -> pa.Table:
+    """The table with `XPath ` and the like spelled as the core expects."""
+    if "language" not in table.column_names or not pa.types.is_string(table["language"].type):
+        return table
+    languages = pc.ascii_lower(pc.ascii_trim_whitespace(table["language"]))
+    return table.set_column(table.column_names.index("language"), "language", languages)
+
+
 def from_columns(table: pa.Table, path: Path, options: ReadOptions, locate: Callable[[int], str]) -> SubscriptionBatch:
     """A batch from a table whose columns are named by field. Raises `SubscriptionFileError`."""
-    if "language" in table.column_names and pa.types.is_string(table["language"].type):
-        languages = pc.ascii_lower(pc.ascii_trim_whitespace(table["language"]))
-        table = table.set_column(table.column_names.index("language"), "language", languages)
     try:
-        rows = from_table(table, options.defaults, locate).table
+        rows = from_table(with_plain_languages(table), options.defaults, locate).table
     except InvalidFieldError as error:
         raise SubscriptionFileError(f"{path}: {error.message}") from None
     for name in SERVICE_FIELDS:
@@ -182,7 +188,7 @@ def from_rows(
             if not any(map(str.strip, cells)):
                 continue
             if len(cells) < named or any(cells[width:]):
-                message = f"{len(cells)} values where the header has {width}"
+                message = f"{len(cells)} values where the header has {width}, the first: {cells[0][:40]!r}"
                 if len(cells) > width:
                     message += "; put values that contain the delimiter in double quotes"
                 letters.append(DeadLetter(kind="invalid_field", message=message, source=f"{prefix}:{line}"))

@@ -18,6 +18,7 @@ from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 __all__ = ["has_subscriptions", "read_json", "read_jsonl"]
 
 _SPACE = re.compile(r"[ \t\n]*")
+_ARRAY = re.compile(rb"\s*\[\s*\{")
 _WINDOW = 1 << 16
 _SNIFFED_BYTES = 8 << 20
 
@@ -32,11 +33,18 @@ def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 _DECODER = json.JSONDecoder(object_pairs_hook=_without_duplicates)
 
 
+def _reason(error: json.JSONDecodeError) -> str:
+    return f"{error.msg.removesuffix(' at')} near {error.doc[max(0, error.pos - 10) : error.pos + 20].strip()!r}"
+
+
 def read_jsonl(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
-    """`.jsonl`: one JSON object a line; blank lines are skipped."""
+    """`.jsonl`: one JSON object a line; blank lines are skipped. An array of objects is read as in `.json`."""
     data, warnings = text.load(path, options)
     yield from notices(*warnings)
-    yield from from_objects(_lines(text.with_line_feeds(data)), path, options)
+    if _ARRAY.match(data) and data[-1000:].rstrip().endswith(b"]"):
+        yield from from_document(_Scanner(data, path, options).entries(), path, options)
+    else:
+        yield from from_objects(_lines(text.with_line_feeds(data)), path, options)
 
 
 def _lines(data: bytes) -> Iterator[Record]:
@@ -47,7 +55,7 @@ def _lines(data: bytes) -> Iterator[Record]:
         try:
             value = _DECODER.decode(line)
         except (ValueError, RecursionError) as error:
-            reason = f"{error.msg}: column {error.colno}" if isinstance(error, json.JSONDecodeError) else error
+            reason = _reason(error) if isinstance(error, json.JSONDecodeError) else error
             value = InvalidFieldError(f"not a JSON object: {reason}")
         yield (number, value), len(raw)
 
@@ -91,7 +99,7 @@ class _Scanner:
         elif self._peek() == "{":
             yield "subscriptions", (self._record() for _ in iter(self._peek, ""))
         else:
-            return
+            self._take("[")
         if self._peek():
             raise self._error("text after the end")
 
@@ -120,7 +128,7 @@ class _Scanner:
                     if self._fill():
                         continue
                 self._advance(error.pos)
-                raise self._error(error.msg) from None
+                raise self._error(_reason(error)) from None
             except (ValueError, RecursionError) as error:
                 raise self._error(str(error)) from None
             record = (self._line, value), end - self._at
@@ -148,7 +156,9 @@ class _Scanner:
     def _take(self, allowed: str) -> None:
         found = self._peek()
         if not found or found not in allowed:
-            raise self._error(f"expected {allowed!r}, found {repr(found) if found else 'the end of the file'}")
+            raise self._error(
+                f"expected {allowed!r}, found {repr(self._text[self._at : self._at + 20]) if found else 'the end of the file'}"
+            )
         self._at += 1
 
     def _error(self, reason: str) -> SubscriptionFileError:

@@ -35,7 +35,7 @@ def read_lines(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     data, warnings = text.load(path, options)
     yield from notices(*warnings)
     # str.splitlines would also cut at characters that queries may hold.
-    lines = [line.strip(" \t\ufeff") for line in text.with_line_feeds(data).decode().split("\n")]
+    lines = [line.strip(" \t") for line in text.with_line_feeds(data).decode().replace("\n\ufeff", "\n").split("\n")]
     numbers = [number for number, line in enumerate(lines, 1) if line]
     queries = [line for line in lines if line]
     table = pa.table({"subscription_id": [f"{id_prefix}{number}" for number in numbers], "query": queries})

@@ -44,7 +44,7 @@ def from_objects(records: Iterable[Record], path: Path, options: ReadOptions) ->
                 continue
             lines.append(line)
             extras.append(extra)
-        table = tabular.apply_defaults(tabular.table_of(accepted), options.defaults)
+        table = tabular.apply_defaults(columns.with_plain_languages(tabular.table_of(accepted)), options.defaults)
         if options.for_service:
             for name in columns.SERVICE_FIELDS:
                 cells = [extra.get(name) if extra else None for extra in extras]

@@ -134,12 +134,13 @@ def _omissions(folder: Path, left_out: dict[Path, str]) -> Iterator[str]:
 
 
 def read_file(reader: Reader, file: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
-    """The batches of one file, with the warnings that apply to every format. Raises `SubscriptionFileError`."""
+    """The batches of one file, and then the warnings about the whole of it. Raises `SubscriptionFileError`."""
     is_empty = True
     padded: dict[str, str] = {}
     for batch in reader(file, options):
         is_empty = is_empty and not batch.table.num_rows and not batch.refused
-        padded = dict(_padded(batch)) | padded
+        if reader in (READERS[".csv"], READERS[".xlsx"]):
+            padded = dict(_padded(batch)) | padded
         yield batch
     yield from notices(*([f"{file}: holds no subscription"] if is_empty else padded.values()))
 

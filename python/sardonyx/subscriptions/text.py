@@ -48,7 +48,7 @@ def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[byt
     if encoding == "utf-8-sig" or _MULTIBYTE.search(data):
         raise SubscriptionFileError(f"{place}: not UTF-8, though other parts of the file are; save all of it as UTF-8")
     recoded = _recoded(data, "cp1252", path, "not UTF-8, UTF-16 or Windows-1252")
-    sample = data[max(0, at - 10) : at + 10].decode("cp1252")
+    sample = re.findall(r"\w*[^\x00-\x7f]\w*", data[max(0, at - 20) : at + 20].decode("cp1252"))[0]
     return recoded, (f"{place}: not UTF-8, so read as Windows-1252 ({sample!r}); save the file as UTF-8 to be sure",)
 
 

@@ -38,6 +38,8 @@ def read_yaml(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     except yaml.MarkedYAMLError as error:
         line = "" if error.problem_mark is None else f":{error.problem_mark.line + 1}"
         context = "" if error.context_mark is None else f" ({error.context} from line {error.context_mark.line + 1})"
+        if any(f"{before}\u00a0".encode() in data for before in ":-\n"):
+            context += "; the file has no-break spaces (U+00A0), which YAML does not take for spaces"
         raise SubscriptionFileError(f"{path}{line}: not valid YAML: {error.problem}{context}") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:
         raise SubscriptionFileError(f"{path}: {error}") from None
