@@ -33,7 +33,8 @@ class Joiner:
         self._now_us = time.time_ns() // 1000
         self._clock: _core.JoinState | None = None
         if timestamp is not None:
-            declared = JoinSettings(timestamps={"": timestamp}).for_core() | {"namespaces": namespaces}
+            declared = JoinSettings(timestamps={"": timestamp}).for_core()
+            declared["namespaces"] = namespaces  # a profile gives a prefix several URIs
             self._clock = _core.JoinState(cost_limit=cost_limit, **declared)
 
     def join(self, documents: Sequence[Document]) -> Joined:

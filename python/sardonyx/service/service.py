@@ -354,13 +354,8 @@ class Service(Queries):
 
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
-
-        @cache
-        def find(name: str) -> Subscription | None:
-            known = None if name in self.broker else self.subscription(name)
-            return None if known is None else known.subscription
-
-        recipients = Recipients(self.references, self.population.areas, find)
+        delayed = cache(self.all_delayed)  # most calls need none
+        recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
         await asyncio.to_thread(match_waiting, self.store, recipients.select, self.settings.broker)
         self.log.look()
 

@@ -80,6 +80,12 @@ class Queries:
                 asked = asked if stream is None else asked.where(_subscription.stream == stream)
             return [_as_subscription(row) for row in connection.execute(asked).all()]
 
+    def all_delayed(self) -> dict[str, Subscription]:
+        """The subscriptions that have a delay, by id."""
+        asked = sa.select(tables.subscription).where(_subscription.delay_seconds.is_not(None))
+        with self.store.reading() as connection:
+            return {row.subscription_id: _as_subscription(row).subscription for row in connection.execute(asked)}
+
     def all_joins(self) -> list[Subscription]:
         """The subscriptions that are joins."""
         asked = sa.select(tables.subscription).where(_subscription.language == "xscl")

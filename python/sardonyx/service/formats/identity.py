@@ -54,7 +54,7 @@ def fingerprint(payload: bytes | str) -> str:
 
 def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, lookup: Lookup) -> list[Document]:
     """Give a longer id to each document whose stated id belongs to one of another sender or type."""
-    result = []
+    result: list[Document] = []
     earlier: dict[tuple[str | None, str], Document] = {}
     for document in documents:
         if isinstance(document, Incoming) and document.has_stated_id:
