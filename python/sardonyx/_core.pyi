@@ -27,6 +27,7 @@ __all__ = [
     "decompose",
     "evaluate_xquery",
     "notification_ids",
+    "release_memory",
 ]
 
 __version__: str
@@ -69,6 +70,9 @@ class Group(TypedDict):
     constants: int
     query: str
     access: list[str]
+
+def release_memory() -> None:
+    """Return to the operating system what the allocator keeps of freed memory."""
 
 def decode(payload: bytes) -> str:
     """The text of a document without its byte order mark, as the parser decodes it; raises `EncodingError`."""

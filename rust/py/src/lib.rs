@@ -44,5 +44,6 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(decompose::decompose, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
+    module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())
 }

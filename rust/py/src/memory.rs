@@ -12,3 +12,9 @@ pub(crate) fn give_back() {
     // SAFETY: takes no pointers; documented as callable at any time from any thread.
     unsafe { libmimalloc_sys::mi_collect(true) }
 }
+
+/// Returns freed memory to the operating system.
+#[pyo3::pyfunction]
+pub(crate) fn release_memory(py: pyo3::Python<'_>) {
+    py.detach(give_back);
+}
