@@ -61,7 +61,8 @@ def test_a_truncated_document_takes_no_other_with_it():
 
 def test_a_change_of_encoding_is_refused_not_misread():
     dump = "<?xml version='1.0' encoding='latin1'?><r>1</r><?xml version='1.0' encoding='UTF-8'?><r>é</r>".encode()
-    assert values(dump, record="r") == ["1", "encoding"]
+    assert values(dump + b"<r>ASCII</r>", record="r") == ["1", "encoding", "ASCII"]
+    assert values(b"\n<?xml version='1.0' encoding='latin1'?><r>1</r>", record="r") == ["1"]
 
 
 DTD = """<!ENTITY % o "wrong"> <!ENTITY o "&#246;"> <!ENTITY % city "wrong"> <!ENTITY nothing "">

@@ -91,6 +91,8 @@ pub struct Splitter<R> {
     ancestors: Vec<Element>,
     /// The document type declaration and whether it declares attributes.
     doctype: Option<(Vec<u8>, bool)>,
+    /// Set while the current document declares another encoding than the source has: only ASCII can be trusted.
+    wrong_encoding: Option<SplitterError>,
     record: Option<Open>,
     ready: Option<Result<Record, SplitterError>>,
     records: u64,
@@ -120,6 +122,7 @@ impl<R: Read> Splitter<R> {
             limits,
             ancestors: Vec::new(),
             doctype: None,
+            wrong_encoding: None,
             record: None,
             ready: None,
             records: 0,
@@ -260,7 +263,10 @@ impl<R: Read> Splitter<R> {
             return Ok(());
         }
         let end = self.whole(|rest| memchr::memmem::find(rest, b"?>").map(|at| at + 2), "an XML declaration")?;
-        self.window.check_declaration(end)?;
+        self.wrong_encoding = match self.window.check_declaration(end) {
+            Err(error) if error.offset == 0 => return Err(error),
+            checked => checked.err(),
+        };
         (self.doctype, self.root_seen) = (None, false);
         self.take(end);
         Ok(())
@@ -367,6 +373,8 @@ impl<R: Read> Splitter<R> {
                 number: Some(number),
                 offset,
             })
+        } else if let Some(error) = self.wrong_encoding.as_ref().filter(|_| !payload.is_ascii()) {
+            Err(SplitterError { number: Some(number), offset, ..error.clone() })
         } else {
             Ok(Record { number, offset, end: self.window.offset(), payload })
         });

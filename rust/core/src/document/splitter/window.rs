@@ -111,7 +111,7 @@ impl<R: Read> Window<R> {
         };
         check_declaration(&String::from_utf8_lossy(&self.rest()[..bytes]), charset).map_err(|error| {
             let offset = self.offset();
-            let advice = if offset == 0 { "" } else { ": concatenated documents must have the same encoding" };
+            let advice = if offset == 0 { "" } else { ": only a declaration at the very start sets the encoding" };
             SplitterError { offset, ..self.error(SplitterErrorKind::Encoding, error.message + advice) }
         })
     }
