@@ -1,4 +1,4 @@
-"""Run the benchmarks: `python -m benchmarks [--full] [--only NAME] [--output FOLDER]`.
+"""Run the benchmarks: `python -m benchmarks [--full] [--only NAME] [--against PYTHON] [--output FOLDER]`.
 
 What is done is written after each benchmark: one that fails, or Ctrl-C, loses nothing of the others.
 """
@@ -33,6 +33,7 @@ BENCHMARKS = {
     "routing": "documents between sites (Diao et al. 2004): links, partitions of a population, wire formats",
     "sites": "documents between sites on Kafka: latency and costs of a hop",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
+    "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
@@ -41,8 +42,14 @@ BENCHMARKS = {
 @click.command()
 @click.option("--full", is_flag=True, help="Full sizes instead of sizes that take minutes.")
 @click.option("--only", type=click.Choice(list(BENCHMARKS)), multiple=True, help="Run these only.")
+@click.option(
+    "--against",
+    type=click.Path(exists=True, dir_okay=False),
+    metavar="PYTHON",
+    help="The interpreter of another installation, which `endpoints` measures interleaved with this one.",
+)
 @click.option("--output", type=click.Path(path_type=Path), default=Path(__file__).parent / "results", show_default=True)
-def main(full: bool, only: tuple[str, ...], output: Path) -> None:
+def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -> None:
     """Measure Sardonyx beside its peers and write JSON, a Markdown page and plots.
 
     Without --only all run; what each measures is in benchmarks/measurements.md.
@@ -65,8 +72,9 @@ def main(full: bool, only: tuple[str, ...], output: Path) -> None:
         try:
             for name in names:
                 progress.update(task, description=f"{name}: {BENCHMARKS[name]}")
+                options = {"against": against} if name == "endpoints" else {}
                 try:
-                    for figure in import_module(f"benchmarks.{name}").run(full):
+                    for figure in import_module(f"benchmarks.{name}").run(full, **options):
                         figures.append(figure)
                         progress.console.print(f"{figure.benchmark}: {figure.name}: {figure.value:,.3f} {figure.unit}")
                 except Exception as error:

@@ -23,7 +23,7 @@ from aiohttp import web
 
 from benchmarks.measure import Figure
 
-__all__ = ["run"]
+__all__ = ["Load", "ServiceProcess", "receiving", "run", "serving"]
 
 _SYMBOLS = 200_000
 _MANY = 100_000
@@ -35,16 +35,16 @@ def _document(number: int) -> bytes:
     return f"<stock><symbol>S{number * 7919 % _SYMBOLS}</symbol><price>50</price>{_PADDING}</stock>".encode()
 
 
-class _Service:
+class ServiceProcess:
     """The service as a process of its own."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, python: str) -> None:
         config = folder / "service.yaml"
         config.write_text(
             yaml.safe_dump({"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"]})
         )
         began = time.perf_counter()
-        command = [sys.executable, "-m", "sardonyx", "serve", "--config", str(config)]
+        command = [python, "-m", "sardonyx", "serve", "--config", str(config)]
         self.process = subprocess.Popen(
             command, stdout=subprocess.PIPE, text=True, env={**os.environ, "PYTHONUNBUFFERED": "1"}
         )
@@ -52,6 +52,11 @@ class _Service:
         self.url = self.process.stdout.readline().split()[-1]
         self.ready_seconds = time.perf_counter() - began
         self.headers = {"Authorization": f"Bearer {(folder / 'data' / 'key').read_text().strip()}"}
+
+    def cpu_seconds(self) -> float:
+        """User and system CPU time so far, in steps of a clock tick."""
+        fields = Path(f"/proc/{self.process.pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     def memory_bytes(self) -> int:
         """Resident memory."""
@@ -70,7 +75,7 @@ def _at(times: list[float], share: float) -> float:
     return sorted(times)[min(len(times) - 1, int(len(times) * share))] * 1000
 
 
-class _Load:
+class Load:
     """Publishes over HTTP and keeps the times."""
 
     def __init__(self, client: aiohttp.ClientSession) -> None:
@@ -110,7 +115,9 @@ class _Load:
 
 
 @asynccontextmanager
-async def _endpoint(take: Callable[[dict[str, Any]], None]) -> AsyncIterator[str]:
+async def receiving(take: Callable[[dict[str, Any]], None]) -> AsyncIterator[str]:
+    """The URL of a webhook receiver that passes each message to `take`."""
+
     async def handle(request: web.Request) -> web.Response:
         take(json.loads(await request.read()))
         return web.Response()
@@ -119,12 +126,12 @@ async def _endpoint(take: Callable[[dict[str, Any]], None]) -> AsyncIterator[str
     app.router.add_post("/", handle)
     runner = web.AppRunner(app, handle_signals=False)
     await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", 0).start()
+    await web.TCPSite(runner, "127.0.0.1", 0, backlog=4096).start()
     yield f"http://127.0.0.1:{runner.addresses[0][1]}/"
     await runner.cleanup()
 
 
-async def _import(load: _Load, subscriptions: int) -> Iterator[Figure]:
+async def _import(load: Load, subscriptions: int) -> Iterator[Figure]:
     """Register all subscriptions at once while documents are published."""
     lines = [
         f"{number},/stock[symbol='S{number % _SYMBOLS}' and price>={number % 50}]" for number in range(subscriptions)
@@ -152,7 +159,7 @@ async def _import(load: _Load, subscriptions: int) -> Iterator[Figure]:
     )
 
 
-async def _publishing(load: _Load, seconds: float) -> Iterator[Figure]:
+async def _publishing(load: Load, seconds: float) -> Iterator[Figure]:
     figures = []
     await load.for_seconds(1, 4)
     for connections, least, most in ((1, 500, 10), (32, 1500, 50)):
@@ -178,7 +185,7 @@ async def _publishing(load: _Load, seconds: float) -> Iterator[Figure]:
     return iter(figures)
 
 
-async def _delivering(load: _Load, seconds: float) -> Iterator[Figure]:
+async def _delivering(load: Load, seconds: float) -> Iterator[Figure]:
     """From publishing a document until its endpoint has the notification."""
     published: dict[str, float] = {}
     times: list[float] = []
@@ -190,7 +197,7 @@ async def _delivering(load: _Load, seconds: float) -> Iterator[Figure]:
         )
 
     figures = []
-    async with _endpoint(take) as url:
+    async with receiving(take) as url:
         for number in range(5):
             async with load.client.put(f"/v1/endpoints/e{number}", json={"url": url}) as answer:
                 assert answer.status == 200
@@ -222,7 +229,7 @@ async def _delivering(load: _Load, seconds: float) -> Iterator[Figure]:
     return iter(figures)
 
 
-async def _streaming(service: _Service, load: _Load, streams: int) -> Iterator[Figure]:
+async def _streaming(service: ServiceProcess, load: Load, streams: int) -> Iterator[Figure]:
     """Many event streams of one subscription."""
     async with load.client.put("/v1/subscriptions/watched", json={"query": "/watched"}) as answer:
         assert answer.status == 201
@@ -253,7 +260,7 @@ async def _streaming(service: _Service, load: _Load, streams: int) -> Iterator[F
     )
 
 
-async def _crowd(load: _Load) -> Iterator[Figure]:
+async def _crowd(load: Load) -> Iterator[Figure]:
     """A document that very many subscriptions ask for."""
     lines = "\n".join(["id,query", *(f"crowd-{number},/alarm" for number in range(_MANY))])
     headers = {"Content-Type": "text/csv"}
@@ -264,7 +271,7 @@ async def _crowd(load: _Load) -> Iterator[Figure]:
     return iter([Figure(title, "answer, median", statistics.median(times) * 1000, "ms", 50)])
 
 
-async def _searching(load: _Load, subscriptions: int) -> Iterator[Figure]:
+async def _searching(load: Load, subscriptions: int) -> Iterator[Figure]:
     times = []
     for text in ("symbol", "S1999", "price>=49", "nothing of this", "'S77777' and price"):
         for _ in range(5):
@@ -279,8 +286,11 @@ async def _searching(load: _Load, subscriptions: int) -> Iterator[Figure]:
 
 
 @asynccontextmanager
-async def _serving(folder: Path) -> AsyncIterator[tuple[_Service, aiohttp.ClientSession]]:
-    service = _Service(folder)
+async def serving(
+    folder: Path, python: str = sys.executable
+) -> AsyncIterator[tuple[ServiceProcess, aiohttp.ClientSession]]:
+    """The service of an interpreter's installation, and a client for it."""
+    service = ServiceProcess(folder, python)
     # An import may take minutes.
     patient = aiohttp.ClientTimeout(total=None)
     connector = aiohttp.TCPConnector(limit=0)
@@ -295,10 +305,10 @@ async def _serving(folder: Path) -> AsyncIterator[tuple[_Service, aiohttp.Client
 
 async def _measure(folder: Path, subscriptions: int, seconds: float) -> list[Figure]:
     figures: list[Figure] = []
-    async with _serving(folder) as (_, client):
-        load = _Load(client)
+    async with serving(folder) as (_, client):
+        load = Load(client)
         figures += await _import(load, subscriptions)
-    async with _serving(folder) as (service, client):
+    async with serving(folder) as (service, client):
         title = f"service, start with {subscriptions:,} subscriptions"
         figures.append(Figure(title, "ready", service.ready_seconds, "s", 2))
         load.client = client

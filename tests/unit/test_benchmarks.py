@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import sys
 from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from benchmarks import joins, relational, transformations
+from benchmarks import endpoints, joins, relational, transformations
 from benchmarks.__main__ import BENCHMARKS
 from benchmarks.measure import Figure, median_ms, write
 from benchmarks.peers.sql_plans import PLANS
@@ -78,6 +80,11 @@ def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
     assert saved["shared, DTD, paths"] < saved["shared, paths"]
     page = write(figures, {}, tmp_path, {}).read_text()
     assert "that FWR is slower than shared" in page
+
+
+def test_endpoints_in_tiny_sizes(tmp_path: Path) -> None:
+    figures = asyncio.run(endpoints.measure(tmp_path, [sys.executable], customers=5, rounds=1, seconds=0.005))
+    assert {"/metrics", "overview page", "new key", "publish and deliver to all"} < {each.name for each in figures}
 
 
 def test_plans_in_sql_agree() -> None:
