@@ -59,6 +59,7 @@ def run(full: bool) -> Iterator[Figure]:
 def _compare(
     spark: SparkSession, workload: str, broker: Broker, documents: list[bytes], megabytes: int, bar: float = 0.5
 ) -> Iterator[Figure]:
+    from sardonyx.notification_ids import NotificationIds
     from sardonyx.spark import matcher
     from sardonyx.spark.column.task import notification_columns
 
@@ -72,7 +73,8 @@ def _compare(
     def in_process() -> int:
         """What a worker does for these documents, without Spark."""
         found, _errors = broker.index.match_batch(payloads, None, threads=1)
-        columns = notification_columns(names, pa.record_batch(found))
+        named = pa.record_batch({"document_id": names, "stream": pa.nulls(len(names), pa.string())})
+        columns = notification_columns(named, pa.record_batch(found), NotificationIds())
         return len(columns["notification_id"])
 
     rows = in_process()

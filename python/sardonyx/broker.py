@@ -34,6 +34,7 @@ from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import JoinSession, sharing, to_microseconds
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions import tabular, typography
@@ -109,6 +110,7 @@ class Broker(OldBroker):
         self._refused: tuple[DeadLetter, ...] = ()
         self._session = JoinSession(settings.joins, settings.limits.cost_limit)
         self._has_joined = False
+        self.notification_ids = NotificationIds(settings.notification_ids)
         self._matcher: MatcherName = settings.matcher if matcher is None else matcher
         if self._matcher not in get_args(MatcherName):
             raise SettingsError(f"matcher is {matcher!r}; it must be one of {', '.join(get_args(MatcherName))}")
@@ -488,8 +490,11 @@ class Broker(OldBroker):
         if document.payload is not None and not self._has_joined and not view.joins:
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
-                found = self.results(document)
-                notifications = tuple(Notification.of(document.document_id, who, result) for who, result in found)
+                found, name, ids = self.results(document), document.document_id, self.notification_ids
+                ids.observe([(name, document.stream)] if found else ())
+                notifications = tuple(
+                    Notification(name, who, ids.make(name, who, document.stream), result) for who, result in found
+                )
                 return PublishReport(notifications, (), 1)
         return self.publish_many([document], threads=1)
 
@@ -511,6 +516,7 @@ class Broker(OldBroker):
             raise TypeError("publish_many needs several documents; use publish for a single one")
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
+        derived: list[Document] = []
         count = repetitions = 0
         items = iter(payloads.published(documents) if isinstance(documents, Sequence) else documents)
         while chunk := payloads.published(items if together else islice(items, _PUBLISH_DOCUMENTS)):
@@ -528,9 +534,10 @@ class Broker(OldBroker):
                 notifications.extend(joined.notifications)
                 letters.extend(joined.dead_letters)
                 repetitions += joined.repetitions
+                derived += joined.derived
                 for shares, start, end in sharing(joined.origins):
                     self._notify(joined.derived[start:end], threads, joined.view, notifications, letters, shares)
-        return PublishReport(tuple(notifications), tuple(letters), count, repetitions)
+        return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
 
     def _notify(
         self,
@@ -548,7 +555,7 @@ class Broker(OldBroker):
         """
         report = self._match(documents, None, threads, view, shares, routes)
         names = [document.document_id for document in documents]
-        notifications.extend(report.notifications(names))
+        notifications.extend(report.notifications(names, [each.stream for each in documents], self.notification_ids))
         letters.extend(report.dead_letters(names))
 
     @compat.keywords(subscription_id="subscription")

@@ -6,7 +6,6 @@ what was given: registering checks it, and many are registered although some are
 
 from __future__ import annotations
 
-import hashlib
 import reprlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from typing import Any, TypeAlias
 
 from sardonyx.compat.members import OldSubscription, id_keyword
 from sardonyx.errors import SardonyxError
+from sardonyx.notification_ids import notification_id
 
 __all__ = [
     "DeadLetter",
@@ -174,22 +174,6 @@ class Notification:
         '26755900aa8442d395e377d8cdde78de'
         """
         return cls(document_id, subscription_id, notification_id(document_id, subscription_id, position), result)
-
-
-def notification_id(document_id: str, subscription_id: str, position: int = 0) -> str:
-    """A hash of document, subscription and result position that is equal in every process and on every machine.
-
-    BLAKE2b with 128 bits, as 32 hexadecimal digits, over the UTF-8 of both ids, each preceded by its length in bytes,
-    and the position; lengths and position are 8 bytes, little endian. The lengths keep ("a", "bc") and ("ab", "c")
-    apart. Lone surrogates, which ids made from file names can hold, are encoded as if they were characters.
-    """
-    digest = hashlib.blake2b(digest_size=16)
-    for text in (document_id, subscription_id):
-        data = text.encode("utf-8", "surrogatepass")
-        digest.update(len(data).to_bytes(8, "little"))
-        digest.update(data)
-    digest.update(position.to_bytes(8, "little"))
-    return digest.hexdigest()
 
 
 @dataclass(frozen=True, slots=True)

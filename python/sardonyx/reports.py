@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 
 import pyarrow as pa
@@ -11,7 +11,8 @@ import pyarrow.compute as pc
 
 from sardonyx import compat
 from sardonyx.compat.members import SECONDS, OldDuration, OldRefused
-from sardonyx.model import DeadLetter, MatchedNode, Notification
+from sardonyx.model import DeadLetter, Document, MatchedNode, Notification
+from sardonyx.notification_ids import NotificationIds
 
 __all__ = ["ERRORS_SCHEMA", "MATCHES_SCHEMA", "MatchReport", "MatchResult", "PublishReport", "RegisterReport"]
 
@@ -125,11 +126,19 @@ class MatchReport(OldDuration):
                 found[row][names[name]] = contents[content]
         return [dict(sorted(texts.items())) for texts in found]
 
-    def notifications(self, document_ids: Sequence[str]) -> list[Notification]:
-        """The matches as notifications, in the order of the documents, which have these ids."""
+    def notifications(
+        self, document_ids: Sequence[str], streams: Sequence[str | None] = (), ids: NotificationIds | None = None
+    ) -> list[Notification]:
+        """The matches as notifications, in the order of the documents, which have these ids and `streams`.
+
+        `ids` is `Broker.notification_ids`, for that broker's rule.
+        """
+        ids = ids or NotificationIds()
+        rows = list(zip(document_ids, streams or [None] * self.documents, self.ids(), self.results(), strict=True))
+        ids.observe((name, stream) for name, stream, found, _ in rows if found)
         return [
-            Notification.of(document_id, subscription_id, results.get(subscription_id))
-            for document_id, found, results in zip(document_ids, self.ids(), self.results(), strict=True)
+            Notification(name, subscription_id, ids.make(name, subscription_id, stream), results.get(subscription_id))
+            for name, stream, found, results in rows
             for subscription_id in found
         ]
 
@@ -154,6 +163,8 @@ class PublishReport:
     """How many documents there were."""
     repetitions: int = 0
     """How many of them joins had received before, with the same stream, id and timestamp."""
+    derived: tuple[Document, ...] = field(default=(), repr=False, compare=False)
+    """The documents that joins published, each with the id of the join's notification."""
 
     def __iter__(self) -> Iterator[Notification]:
         """The notifications."""

@@ -19,6 +19,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.compat.settings import OldBrokerSettings, OldJoinSettings, OldLimits, OldXPushSettings, by_name
 from sardonyx.errors import SettingsError
+from sardonyx.notification_ids import IdRule
 
 __all__ = [
     "BrokerSettings",
@@ -376,6 +377,12 @@ class BrokerSettings(Settings, OldBrokerSettings, frozen=True):
         "subscriptions",
         "How many subscriptions `register_many` registers at a time. Each such batch is one generation.",
         most=4_000_000,
+    )
+    notification_ids: IdRule | None = _setting(
+        None,
+        "Whether a `notification_id` depends on the document's stream. Choose `with_stream` if two streams can have "
+        "the same document id. None: `SARDONYX_NOTIFICATION_IDS`, else `with_stream` in the service and "
+        "`without_stream` elsewhere. A change also changes the ids of notifications that are read or made again.",
     )
 
     @classmethod

@@ -21,6 +21,7 @@ from tests.support.oracles.join_queries import Message
 from sardonyx import Broker, Limits, errors
 from sardonyx.generations import pin, publish_generation, unpin
 from sardonyx.model import Notification
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins import state as join_state
@@ -160,7 +161,7 @@ class Driver:
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})
         assert pc.sum(pc.list_value_length(rows["errors"])).as_py() == 0
         engine, witnesses, said = self.joins.join(number, generation, self.now_us, rows)
-        self.told.rows[number] = pa.Table.from_batches(joined_rows(engine, witnesses, said))
+        self.told.rows[number] = pa.Table.from_batches(joined_rows(engine, witnesses, said, NotificationIds()))
         self.told.repetitions[number] = said["repetitions"]
         unpin(self.checkpoint, oldest_batch(self.checkpoint) or 0)
 

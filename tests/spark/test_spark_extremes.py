@@ -12,6 +12,7 @@ from spark_support import drop
 
 from sardonyx import Subscription
 from sardonyx.model import notification_id
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark import PipelineSettings, join, prepare, read_results, run_pipeline
 from sardonyx.spark.column.task import ROW_RESULT_BYTES, notification_columns
 from sardonyx.spark.joins import frames as joined_frame
@@ -69,7 +70,8 @@ def test_grouped_rows_of_joins_are_the_plain_ones(spark, monkeypatch):
 def test_a_long_id_with_many_matches():
     long, names = "x" * 10**6, [str(number) for number in range(2200)]
     matches = pa.record_batch({"document": [0] * len(names), "subscription_id": pa.array(names).dictionary_encode()})
-    ids = notification_columns(pa.array([long]), matches)["notification_id"].to_pylist()
+    documents = pa.record_batch({"document_id": [long], "stream": pa.nulls(1, pa.string())})
+    ids = notification_columns(documents, matches, NotificationIds())["notification_id"].to_pylist()
     assert len(set(ids)) == len(names)
     assert ids[::157] == [notification_id(long, name) for name in names[::157]]
 

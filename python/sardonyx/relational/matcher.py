@@ -16,6 +16,7 @@ import pyarrow.compute as pc
 from sardonyx.errors import SettingsError
 from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.relational.databases import Connection, Reader, connected
 from sardonyx.relational.documents import Shredder
 from sardonyx.relational.population import MatchingTables
@@ -76,6 +77,7 @@ class Matcher:
     ) -> None:
         settings = BrokerSettings() if settings is None else settings
         self._store = store
+        self._ids = NotificationIds(settings.notification_ids or store.notification_ids.rule)
         self._threads = settings.threads or os.cpu_count() or 1
         writer, self._reader = _connect(store, database, schema)
         self._writer = writer
@@ -125,7 +127,8 @@ class Matcher:
         self.population.update()
         report = self.match_batch(given)
         names = [document.document_id for document in given]
-        return PublishReport(tuple(report.notifications(names)), tuple(report.dead_letters(names)), len(given))
+        notifications = report.notifications(names, [document.stream for document in given], self._ids)
+        return PublishReport(tuple(notifications), tuple(report.dead_letters(names)), len(given))
 
     def explain(self, documents: Any, *, streams: Sequence[str | None] | None = None) -> list[StepReport]:
         """The steps by which these documents are matched: their SQL, the database's plans, and how many rows they give.

@@ -259,9 +259,14 @@ class Router:
             generation = self.broker.generation
             report = self.broker.match_batch(documents)
             records: list[Record] = []
-            for name, part, told, results in zip(names, parts, report.ids(), report.results(), strict=True):
-                answering = (taker for taker in told if part.is_enough(taker, self.broker))
-                records += (notification(Notification.of(name, taker, results.get(taker))) for taker in answering)
+            for document, part, told, results in zip(documents, parts, report.ids(), report.results(), strict=True):
+                name, ids = document.document_id, self.broker.notification_ids
+                ids.observe([(name, document.stream)] if told else ())
+                records += (
+                    notification(Notification(name, taker, ids.make(name, taker, document.stream), results.get(taker)))
+                    for taker in told
+                    if part.is_enough(taker, self.broker)
+                )
             for row, letter in zip(report.errors["document"].to_pylist(), report.dead_letters(names), strict=True):
                 if parts[row].is_enough(letter.subscription_id, self.broker):
                     records.append(refusal(letter))

@@ -13,6 +13,7 @@ from typing import Any, Self
 
 import sqlalchemy as sa
 
+from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import engines, tables
 from sardonyx.store.catalog import Catalog
 from sardonyx.store.components import INSTALLATION
@@ -32,7 +33,9 @@ class Database:
         *,
         schema: str | None = None,
         precheck: Callable[[Catalog], object] | None = None,
+        notification_ids: IdRule | None = None,
     ) -> None:
+        self.notification_ids = NotificationIds(notification_ids)
         self._folder = None
         if url is None:
             self._folder = tempfile.TemporaryDirectory(prefix="sardonyx-store-")

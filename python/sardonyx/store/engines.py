@@ -42,7 +42,10 @@ def create(url: str) -> sa.Engine:
 def _postgresql(parsed: sa.URL) -> sa.Engine:
     # COPY sends UTF-8, whatever the encoding of the database is.
     engine = sa.create_engine(
-        parsed.set(drivername="postgresql+psycopg"), connect_args={"client_encoding": "UTF8"}, max_overflow=_CONNECTIONS
+        parsed.set(drivername="postgresql+psycopg"),
+        connect_args={"client_encoding": "UTF8"},
+        max_overflow=_CONNECTIONS,
+        hide_parameters=True,
     )
 
     @sa.event.listens_for(engine, "connect", insert=True)
@@ -56,7 +59,9 @@ def _postgresql(parsed: sa.URL) -> sa.Engine:
 
 
 def _sqlite(parsed: sa.URL) -> sa.Engine:
-    engine = sa.create_engine(parsed, connect_args={"timeout": _BUSY_SECONDS}, max_overflow=_CONNECTIONS)
+    engine = sa.create_engine(
+        parsed, connect_args={"timeout": _BUSY_SECONDS}, max_overflow=_CONNECTIONS, hide_parameters=True
+    )
     path, opened = str(parsed.database), list[tuple[int, int]]()
 
     def check_file() -> None:

@@ -45,6 +45,7 @@ class Store(Database):
     `schema` is the PostgreSQL schema for everything that Sardonyx creates; it is created if need be. Without it the
     search path decides. `precheck` is called with the database's catalog before anything is written, and may raise.
     Raises `SettingsError`, and writes nothing, if an object of the user's has a name that the store needs.
+    `notification_ids` is that of `BrokerSettings`, for all notifications that are published or read through it.
 
     >>> from sardonyx import Broker, Document
     >>> with Store() as store:
@@ -121,7 +122,7 @@ class Store(Database):
 
     def broker(self, settings: BrokerSettings | None = None) -> Broker:
         """A new broker with the subscriptions as they are now; `SavedIndex` keeps one current. Refusals are logged."""
-        broker = Broker(settings)
+        broker = Broker(settings or BrokerSettings.from_environment(notification_ids=self.notification_ids.rule))
         with self.changes() as changes:
             load(broker, changes.registered)
         return broker

@@ -12,6 +12,7 @@ from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
+from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import Limits, Settings
 
@@ -73,6 +74,9 @@ class SiteSettings(Settings, frozen=True):
         "exactly.",
     )
     limits: Limits = Field(default_factory=Limits, description="What a document and a query may cost.")
+    notification_ids: IdRule | None = Field(
+        default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
+    )
 
     @model_validator(mode="after")
     def _fits_together(self) -> SiteSettings:

@@ -47,7 +47,8 @@ class Worker:
     def __init__(self, settings: SiteSettings) -> None:
         """Raises `SettingsError` and `confluent_kafka.KafkaException`, also where topics are missing."""
         self.settings = settings
-        self.router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+        broker = Broker(BrokerSettings(limits=settings.limits, notification_ids=settings.notification_ids))
+        self.router = Router(settings.site, settings.sites, broker)
         self.control = Control(settings, self.router)
         self.progress = Progress()
         """What this worker has done since it began, and how far it has read the links."""

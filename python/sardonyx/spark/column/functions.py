@@ -17,6 +17,7 @@ from pyspark.sql.types import StructField
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation
 from sardonyx.model import DeadLetter
+from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
@@ -27,13 +28,20 @@ from sardonyx.spark.schemas import MATCHES
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
 
 
-def matcher(subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.PathLike[str] | None = None) -> Matcher:
+def matcher(
+    subscriptions: Any,
+    *,
+    limits: Limits | None = None,
+    dtd: str | os.PathLike[str] | None = None,
+    notification_ids: IdRule | None = None,
+) -> Matcher:
     """Prepare subscriptions, to make columns that show which of them each document satisfies.
 
     `subscriptions` is anything that `sardonyx.spark.prepare` accepts: a file, a folder, a table, a saved index, a list.
     `limits` and `dtd` are those of `BrokerSettings`. A warning names subscriptions that are refused (they are also in
     `Matcher.refused`) and joins, which a column leaves out: see `sardonyx.spark.join`. There are no warnings about what
-    `prepare` returned, because that has been checked before. Raises what `prepare` raises.
+    `prepare` returned, because that has been checked before. Raises what `prepare` raises. `notification_ids` is that
+    of `BrokerSettings`.
 
         matches = matcher("subscriptions.yaml")
         df.select("*", matches("payload", document_id="id").alias("matches"))
@@ -42,13 +50,14 @@ def matcher(subscriptions: Any, *, limits: Limits | None = None, dtd: str | os.P
     if population is not subscriptions:
         for warning in population.problems(with_joins=True):
             warnings.warn(warning, stacklevel=2)
-    return Matcher(population, given_limits(limits))
+    return Matcher(population, given_limits(limits), notification_ids)
 
 
 class Matcher:
     """Makes columns with the notifications of documents. `matcher` returns one."""
 
-    def __init__(self, population: Population, limits: Limits) -> None:
+    def __init__(self, population: Population, limits: Limits, notification_ids: IdRule | None = None) -> None:
+        self._ids = NotificationIds(notification_ids)
         self._population = population
         self.index = ShippedIndex(population.generation, limits)
         """How the index gets to the workers."""
@@ -76,7 +85,7 @@ class Matcher:
         a string; notification ids depend on it. `stream` is the document's stream, for subscriptions that read only
         one. Needs an active Spark session, which takes the index to the workers.
         """
-        function = column_function(MatchTask(self.index.reference()))
+        function = column_function(MatchTask(self.index.reference(), ids=self._ids))
         column: Column = function(as_column(payload), as_text(document_id), as_text(stream))
         return column
 

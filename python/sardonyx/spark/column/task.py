@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 import numpy as np
@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 from pyspark.sql.types import StructType
 
 from sardonyx import _core
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type
 from sardonyx.spark.worker import (
     OUTPUT_BYTES,
@@ -50,6 +51,7 @@ class MatchTask:
 
     index: IndexReference
     output_bytes: int = OUTPUT_BYTES
+    ids: NotificationIds = field(default_factory=NotificationIds)
     kind = MATCHES
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
@@ -73,7 +75,7 @@ class MatchTask:
         whole, undecided = _faults(documents.num_rows, errors)
         for first, last in spans(ends, self.output_bytes):
             within = matches.slice(starts[first], starts[last] - starts[first])
-            columns = notification_columns(documents.column("document_id"), within)
+            columns = notification_columns(documents, within, self.ids)
             if "result" in columns:
                 columns["result"] = columns["result"].dictionary_decode()
             rows = pa.record_batch(columns)
@@ -122,7 +124,7 @@ class WitnessTask:
                 parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
                 parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
                 fields = list(arrow_type(WITNESSES))
-                cast = [array.cast(field.type) for array, field in zip(parts, fields, strict=True)]
+                cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
                 yield pa.StructArray.from_arrays(cast, fields=fields)
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
@@ -133,16 +135,23 @@ class WitnessTask:
         return pc.coalesce(documents.column("timestamp").cast(pa.int64()), otherwise)
 
 
-def notification_columns(document_ids: pa.Array, matches: pa.RecordBatch) -> dict[str, pa.Array]:
+def notification_columns(
+    documents: pa.RecordBatch, matches: pa.RecordBatch, ids: NotificationIds
+) -> dict[str, pa.Array]:
     """Of each match `subscription_id`, `notification_id` and, with transformations, `result` (dictionary-encoded)."""
     columns = {name: matches.column(name) for name in matches.schema.names[1:]}
     subscriptions = columns["subscription_id"] = columns["subscription_id"].dictionary_decode()
+    document_ids, streams = documents.column("document_id"), documents.column("stream").dictionary_encode()
+    if ids.warns and len(streams.dictionary):
+        rows = matches.column("document").unique()
+        ids.observe(zip(document_ids.take(rows).to_pylist(), streams.take(rows).to_pylist(), strict=True))
     # In slices, because each match takes a copy of its document's id, which can be long.
     step = max(1, OUTPUT_BYTES // (pc.max(pc.binary_length(document_ids)).as_py() or 1))
     hashes = []
     for start in range(0, max(1, matches.num_rows), step):
-        ids = document_ids.take(matches.column("document").slice(start, step)).cast(pa.string())
-        hashes.append(pa.array(_core.notification_ids(ids, subscriptions.slice(start, step))))
+        rows = matches.column("document").slice(start, step)
+        names = document_ids.take(rows).cast(pa.string())
+        hashes.append(ids.make_array(names, subscriptions.slice(start, step), streams.take(rows)))
     columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
 

@@ -17,6 +17,7 @@ from pyspark.sql.types import TimestampType
 
 from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS, sharing
+from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import as_column, as_text
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
@@ -50,6 +51,7 @@ def join(
     joins: JoinSettings | None = None,
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
+    notification_ids: IdRule | None = None,
 ) -> DataFrame:
     """Join all documents of a DataFrame, and return the notifications as rows.
 
@@ -65,7 +67,7 @@ def join(
         join(df, "subscriptions.yaml", payload="payload", document_id="id", timestamp="sent").show()
     """
     limits, joins = given_limits(limits), given_joins(joins)
-    settings = joins.for_core()
+    settings, ids = joins.for_core(), NotificationIds(notification_ids)
     population = prepare(subscriptions, limits=limits, dtd=dtd)
     if not population.generation.joins:
         warnings.warn("there is no join among the subscriptions", stacklevel=compat.caller_level())
@@ -86,7 +88,7 @@ def join(
         order = ("timestamp_us", "stream", "document_id")
         ordered = parts.where("witnesses IS NOT NULL").select(*order, "witnesses").orderBy(*order)
         for chunk in _chunks(ordered.toLocalIterator()):
-            rows += joined_rows(engine, chunk, engine.join(chunk, arrival_us))
+            rows += joined_rows(engine, chunk, engine.join(chunk, arrival_us), ids)
     finally:
         parts.unpersist()
     return joined_frame(documents.sparkSession, rows)
@@ -107,10 +109,12 @@ class BatchJoins:
         checkpoint: str | os.PathLike[str],
         settings: JoinSettings,
         limits: Limits,
+        notification_ids: IdRule | None = None,
     ) -> None:
         """`directory` holds the generations that batches are pinned to; the state goes below the `checkpoint`."""
         self._settings = settings.for_core()
         self._limits = limits
+        self._ids = NotificationIds(notification_ids)
         self._durable = DurableJoins(os.fspath(directory), os.fspath(checkpoint), settings, limits)
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
@@ -127,7 +131,7 @@ class BatchJoins:
         finally:
             parts.unpersist()
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
-        rows += joined_rows(engine, witnesses, said)
+        rows += joined_rows(engine, witnesses, said, self._ids)
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
         return joined_frame(batch.sparkSession, rows)
 
@@ -164,7 +168,9 @@ def _chunks(ordered: Iterator[Any]) -> Iterator[pa.Table]:
         yield witness_table(pa.table(columns))
 
 
-def joined_rows(engine: JoinEngine, witnesses: pa.Table, said: Mapping[str, Any]) -> list[pa.RecordBatch]:
+def joined_rows(
+    engine: JoinEngine, witnesses: pa.Table, said: Mapping[str, Any], rule: NotificationIds
+) -> list[pa.RecordBatch]:
     """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
     notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
     ids = notifications.column("document_ids")
@@ -177,17 +183,19 @@ def joined_rows(engine: JoinEngine, witnesses: pa.Table, said: Mapping[str, Any]
     ]
     derived = said["derived"]
     for shares, start, end in sharing(derived.column("document").to_pylist()):
-        rows += _matched(engine.index, derived.slice(start, end - start), shares)
+        rows += _matched(engine.index, derived.slice(start, end - start), shares, rule)
     return rows
 
 
-def _matched(index: _core.Index, documents: pa.RecordBatch, shares: int) -> Iterable[pa.RecordBatch]:
+def _matched(
+    index: _core.Index, documents: pa.RecordBatch, shares: int, rule: NotificationIds
+) -> Iterable[pa.RecordBatch]:
     """What filters and transformations say of documents that joins made; each may cost one part of `shares`."""
     found, errors = map(
         pa.record_batch, index.match_batch(documents["payload"], documents["stream"], threads=1, sharing=shares)
     )
     ids = documents.column("document_id")
-    columns = notification_columns(ids, found)
+    columns = notification_columns(documents, found, rule)
     yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]))
     yield _rows(errors, document_id=ids.take(errors["document"]), error=_reasons(errors))
 

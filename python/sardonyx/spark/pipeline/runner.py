@@ -141,12 +141,21 @@ def _run_once(
     )
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
-    matches = Matcher(population, settings.limits)
+    matches = Matcher(population, settings.limits, settings.notification_ids)
     matched = documents.select("*", matches("payload", document_id="document_id", stream="stream").alias("matches"))
     joined = None
     if population.generation.joins:
         names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
-        joined = only_of_joins(join(documents, population, **names, joins=settings.joins, limits=settings.limits))
+        joined = only_of_joins(
+            join(
+                documents,
+                population,
+                **names,
+                joins=settings.joins,
+                limits=settings.limits,
+                notification_ids=settings.notification_ids,
+            )
+        )
     results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
     tag = f"sardonyx-{uuid.uuid4().hex}"
 
@@ -212,7 +221,7 @@ def _run_stream(
 
     columns = ("payload", "document_id", "stream", "timestamp")
     options = (settings.joins, settings.limits, _index_dtd(settings), settings.allow_state_loss, _defaults(settings))
-    each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options)
+    each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, settings.notification_ids)
     each.checkpoint.check_start()
     sink = open_sink(documents.sparkSession, settings, each.checkpoint)
     writer = documents.writeStream.foreachBatch(match)

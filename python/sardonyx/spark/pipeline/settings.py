@@ -9,6 +9,7 @@ from typing import Annotated, Any, Literal
 from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
+from sardonyx.notification_ids import IdRule
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 
@@ -159,6 +160,9 @@ class PipelineSettings(Settings, frozen=True):
     )
     dtd: Dtd | None = Field(
         default=None, description="The DTD that most documents follow. Files get their entities from it."
+    )
+    notification_ids: IdRule | None = Field(
+        default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
     )
     allow_state_loss: bool = Field(
         default=False,

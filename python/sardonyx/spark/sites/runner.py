@@ -96,12 +96,14 @@ class SparkRunner:
         self._stop = threading.Event()
         self._spark = local_session(settings=CONNECTOR)
         self._query: Any = None
-        broker = BrokerSettings(limits=settings.limits)
+        broker = BrokerSettings(limits=settings.limits, notification_ids=settings.notification_ids)
         self._population = Broker(broker)
         self._router = Router(settings.site, settings.sites, Broker(broker))
         self._control = Control(settings, self._router, self._population)
         self._indexes: dict[str, tuple[int, ShippedIndex]] = {}
-        self._joins = BatchJoins(self._home / "population", self._home, broker.joins, settings.limits)
+        self._joins = BatchJoins(
+            self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
+        )
         self._inputs: list[Input] = []
         self._offsets: dict[str, dict[int, int]] = {}
         """By site and partition the next offset to route, as in `RouteTask.positions`."""
@@ -312,6 +314,7 @@ class SparkRunner:
             here=self._shipped("here", self._router.broker).reference(),
             wanted=self._shipped("wanted", self._router.wanted).reference(),
             limits=self.settings.limits,
+            notification_ids=self._population.notification_ids.rule,
             room=max(1, AT_ONCE_BYTES // sum(one.partitions for one in self._inputs)),
             sources=dict(self._control.sources),
             needs=dict(self._router.needs),

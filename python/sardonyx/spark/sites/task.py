@@ -14,6 +14,7 @@ import pyarrow as pa
 from pyspark import SparkFiles
 
 from sardonyx.broker import Broker
+from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka.outbox import next_size, route
 from sardonyx.routing.records import Received, arrivals
@@ -54,6 +55,7 @@ class RouteTask:
     """What other sites need of documents, see `Router.needs`."""
     positions: Mapping[str, Mapping[int, int]] = field(default_factory=dict)
     """By site (`here` for this one) and partition what is next; earlier records have been routed."""
+    notification_ids: IdRule | None = None
 
     def records(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """What documents lead to, some documents a row, and a null if there are more than fit.
@@ -94,15 +96,24 @@ class RouteTask:
             yield pa.record_batch(columns, schema=_DOCUMENTS)
 
     def _router(self) -> Router:
-        router = _router(self.site, self.links, self.here.file, self.wanted.file, self.limits.model_dump_json())
+        router = _router(
+            self.site,
+            self.links,
+            self.here.file,
+            self.wanted.file,
+            self.limits.model_dump_json(),
+            self.notification_ids,
+        )
         router.needs = dict(self.needs)
         return router
 
 
 @lru_cache(maxsize=2)
-def _router(site: str, links: tuple[tuple[str, str], ...], here: str, wanted: str, limits: str) -> Router:
+def _router(
+    site: str, links: tuple[tuple[str, str], ...], here: str, wanted: str, limits: str, rule: IdRule | None
+) -> Router:
     """A router over saved indexes, which are mapped into memory; kept for the next batch."""
-    settings = BrokerSettings(limits=Limits(**json.loads(limits)), threads=1)
+    settings = BrokerSettings(limits=Limits(**json.loads(limits)), threads=1, notification_ids=rule)
     brokers = [Broker.load(SparkFiles.get(file), settings, verify=False) for file in (here, wanted)]
     return Router(site, Sites([*links, (site, site)]), *brokers)
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from pyspark.sql import Column, DataFrame
 
 from sardonyx.generations import clean, pin, unpin
+from sardonyx.notification_ids import IdRule, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_joins, given_limits
@@ -42,6 +43,7 @@ def match_each_batch(
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
     allow_state_loss: bool = False,
+    notification_ids: IdRule | None = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -72,7 +74,17 @@ def match_each_batch(
 
     columns = (payload, document_id, stream, timestamp)
     settings = None if write_joined is None else given_joins(joins)
-    each = EachBatch(subscriptions, checkpoint, handle, columns, settings, given_limits(limits), dtd, allow_state_loss)
+    each = EachBatch(
+        subscriptions,
+        checkpoint,
+        handle,
+        columns,
+        settings,
+        given_limits(limits),
+        dtd,
+        allow_state_loss,
+        notification_ids=notification_ids,
+    )
     each.checkpoint.mark_new()
     return each
 
@@ -91,6 +103,7 @@ class EachBatch:
         dtd: str | os.PathLike[str] | None = None,
         allow_state_loss: bool = False,
         defaults: Defaults | None = None,
+        notification_ids: IdRule | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -106,7 +119,10 @@ class EachBatch:
         self._handle = handle
         self._columns = columns
         self._limits = limits
-        self._joins = None if joins is None else BatchJoins(self._followed.directory, self._home, joins, limits)
+        self._rule = chosen_rule(notification_ids)
+        self._joins = (
+            None if joins is None else BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
+        )
         self.matcher: Matcher | None = None
         """What matched the last batch."""
         self.problem: str | None = None
@@ -128,7 +144,7 @@ class EachBatch:
             population = self._followed.population(generation)
             for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
                 _LOG.warning(problem)
-            self.matcher = Matcher(population, self._limits)
+            self.matcher = Matcher(population, self._limits, self._rule)
         payload, document_id, stream, _ = self._columns
         has_joins = self._joins is not None and (generation.joins > 0 or oldest_batch(self._home) is not None)
         caches = has_joins and not batch.is_cached

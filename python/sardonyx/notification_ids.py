@@ -1,0 +1,114 @@
+"""The two rules for notification ids.
+
+- `without_stream` hashes the ids of document and subscription. It is the default everywhere but in the service.
+- `with_stream` hashes the document's stream, if it has one, with that hash. It is the service's default.
+
+The id of a join's notification is made by the core, covers the streams already, and is the same under both rules.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+from collections.abc import Iterable
+from typing import Literal, cast, get_args
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.errors import SettingsError
+
+IdRule = Literal["without_stream", "with_stream"]
+"""Whether a notification's id depends on the stream of its document."""
+
+_REMEMBERED = 10_000
+"""Document ids among which a collision is noticed."""
+
+_log = logging.getLogger("sardonyx")
+
+
+def notification_id(document_id: str, subscription_id: str, position: int = 0) -> str:
+    """A hash of document, subscription and result position that is equal in every process and on every machine.
+
+    BLAKE2b with 128 bits, as 32 hexadecimal digits, over the UTF-8 of both ids, each preceded by its length in bytes,
+    and the position; lengths and position are 8 bytes, little endian. The lengths keep ("a", "bc") and ("ab", "c")
+    apart. Lone surrogates, which ids made from file names can hold, are encoded as if they were characters.
+    """
+    digest = hashlib.blake2b(digest_size=16)
+    for text in (document_id, subscription_id):
+        data = text.encode("utf-8", "surrogatepass")
+        digest.update(len(data).to_bytes(8, "little"))
+        digest.update(data)
+    digest.update(position.to_bytes(8, "little"))
+    return digest.hexdigest()
+
+
+def chosen_rule(given: IdRule | None) -> IdRule | None:
+    """The given rule, else that of `SARDONYX_NOTIFICATION_IDS`, else None. Raises `SettingsError`."""
+    rule = given or os.environ.get("SARDONYX_NOTIFICATION_IDS") or None
+    if rule not in (None, *get_args(IdRule)):
+        raise SettingsError(f"notification_ids is {rule!r}; it must be one of {', '.join(get_args(IdRule))}")
+    return cast("IdRule | None", rule)
+
+
+class NotificationIds:
+    """Makes ids by a rule, and warns once if documents of two streams get the same ones. Thread-safe.
+
+    >>> [NotificationIds(rule).make("m1", "s1", "shop")[:4] == "2675" for rule in ("without_stream", "with_stream")]
+    [True, False]
+    """
+
+    def __init__(self, rule: IdRule | None = None) -> None:
+        self.rule = chosen_rule(rule)
+        """None: nobody chose one."""
+        self.warns = self.rule != "with_stream"
+        self._streams: dict[int, str | None] = {}
+
+    def make(self, document_id: str, subscription_id: str, stream: str | None) -> str:
+        """The id of a filter's or transformation's notification."""
+        plain = notification_id(document_id, subscription_id)
+        return _with_stream(plain, stream) if self.rule == "with_stream" else plain
+
+    def make_array(self, document_ids: pa.Array, subscription_ids: pa.Array, streams: pa.Array) -> pa.Array:
+        """`make` for string arrays of equal length."""
+        plain = pa.array(_core.notification_ids(document_ids, subscription_ids))
+        if self.rule != "with_stream":
+            return plain
+        streams = pc.fill_null(streams.cast(pa.string()), "")
+        return pc.if_else(pc.equal(streams, ""), plain, pa.array(_core.notification_ids(streams, plain)))
+
+    def of_stored(
+        self, stored: str | None, document_id: str, subscription_id: str, stream: str | None, in_service: bool = False
+    ) -> str:
+        """The id of a row of the log, whose own is null, a join's, or made by either rule."""
+        plain = notification_id(document_id, subscription_id)
+        if self.rule is None and not in_service:
+            return stored or plain
+        qualified = _with_stream(plain, stream)
+        if stored is None or stored in (plain, qualified):
+            return plain if self.rule == "without_stream" else qualified
+        # By default the service hashes the stream into a join's id too, and issued ids must stay.
+        return _with_stream(stored, stream) if self.rule is None else stored
+
+    def observe(self, documents: Iterable[tuple[str, str | None]]) -> None:
+        """Take note of the ids and streams of documents that have notifications."""
+        for document_id, stream in documents if self.warns else ():
+            if len(self._streams) >= _REMEMBERED:
+                self._streams.clear()
+            first = self._streams.setdefault(hash(document_id), stream or None)
+            if first != (stream or None):
+                self.warns = False
+                _log.warning(
+                    "the streams %r and %r both have a document %r: a subscription to both gets the same notification "
+                    "id twice, and a consumer that deduplicates drops one; set notification_ids to 'with_stream'",
+                    first,
+                    stream,
+                    document_id,
+                )
+                return
+
+
+def _with_stream(plain: str, stream: str | None) -> str:
+    return notification_id(stream, plain) if stream else plain
