@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -133,4 +134,26 @@ def test_a_state_of_a_former_store(tmp_path: Path) -> None:
     (folder / f"{service.store.identity}-3.state").write_bytes(b"")
     service.register(Subscription("shipped", SHIPPED, "xscl"))
     assert [path.name for path in folder.iterdir()] == [f"{service.store.identity}-0.state"]
+    asyncio.run(service.close())
+
+
+def test_documents_of_one_request_follow_each_other(tmp_path: Path) -> None:
+    """Their times of arrival rise strictly."""
+    service = make(tmp_path)
+    service.register(Subscription("shipped", SHIPPED, "xscl"))
+    documents = [replace(each, timestamp=None) for each in (ship("s0", "A"), order("o1", "A"), ship("s1", "A"))]
+    assert [each.subscriptions for each in asyncio.run(service.publish_many(documents))] == [(), (), ("shipped",)]
+    asyncio.run(service.close())
+
+
+def test_only_a_change_of_joins_saves_their_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Publishing waits while it is written."""
+    service, saved = make(tmp_path), list[Path]()
+    monkeypatch.setattr(service.broker, "save_state", saved.append)
+    service.register_many([("one", SHIPPED, "xscl"), ("two", SHIPPED, "xscl")])
+    service.register_many([("filter", "/a")])
+    service.unregister("filter")
+    assert len(saved) == 1
+    service.unregister("two")
+    assert len(saved) == 2
     asyncio.run(service.close())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import patch
 
 from sardonyx import Document, Subscription
 from sardonyx.service import Service, ServiceSettings
@@ -76,3 +77,14 @@ def test_a_document_for_very_many(tmp_path: Path) -> None:
         await service.close()
 
     asyncio.run(run())
+
+
+def test_a_failing_subscription_is_not_evaluated_twice_each_time(tmp_path: Path) -> None:
+    """After the first failure, single documents go straight to the matcher that reports errors."""
+    service = Service(ServiceSettings(data=tmp_path))
+    service.register(Subscription("sum", "for $a in /a return 1 + $a", language="xquery"))
+    with patch.object(service.broker, "results", wraps=service.broker.results) as first_try:
+        for name in "123":
+            assert len(asyncio.run(service.publish(Document(name, "<a>x</a>"))).undecided) == 1
+    assert first_try.call_count == 1
+    asyncio.run(service.close())

@@ -7,6 +7,7 @@ import json
 import lzma
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from datetime import timedelta
 from pathlib import Path
 
 import psycopg
@@ -16,6 +17,7 @@ from sardonyx import Document
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store, match_waiting
+from sardonyx.store.database import has_extras
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
@@ -108,6 +110,20 @@ def test_a_role_that_may_not_migrate(installed: str) -> None:
     for role in ("auditor", "postgres", "auditor"):
         with Store(installed.replace("postgres@", f"{role}@")) as store:
             assert len(list(listen(store, timeout=0))) == len(EXPECTED["listen"])
+
+
+def test_a_writer_that_may_not_migrate(installed: str) -> None:
+    """It publishes before and after the owner's upgrade, which gives it the new tables."""
+    grants = (f"GRANT ALL ON ALL {kind} IN SCHEMA public TO clerk" for kind in ("TABLES", "SEQUENCES"))
+    sql(installed, "CREATE ROLE clerk LOGIN", *grants)
+    for name in ("before", "after"):
+        with Store(installed.replace("postgres@", "clerk@")) as store:
+            store.register_many([("at once", "/memo")])
+            store.register_many([("later", "/memo")], delay=timedelta(microseconds=1))
+            found = [*store.publish([Document(name, "<memo/>")], store.broker()), *match_waiting(store)]
+            assert [each.subscription_id for each in found if each.document_id == name] == ["at once", "later"]
+            assert has_extras(store.engine) == (name == "after")
+        Store(installed).close()
 
 
 def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> None:

@@ -59,7 +59,7 @@ def test_a_history_ends_with_the_notifications_of_the_oracle(store: Store) -> No
 
 
 def test_nothing_is_made_before_it_is_due(store: Store) -> None:
-    """The shortest delay decides; documents without any delayed subscription do not wait."""
+    """Each delay decides for itself; documents without any delayed subscription do not wait."""
     broker = store.broker()
     store.publish([Document("before", "<a/>")], broker)
     store.register_many([("slow", "/a")], delay=timedelta(hours=1))
@@ -73,9 +73,10 @@ def test_nothing_is_made_before_it_is_due(store: Store) -> None:
     assert sorted((each.document_id, each.subscription_id, each.result) for each in report) == [
         ("1", "made", "<b/>"),
         ("1", "quick", None),
-        ("1", "slow", None),
-        ("1", "slow", None),
     ]
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.held_notification).values(due_at=sa.func.current_timestamp()))
+    assert [(each.document_id, each.subscription_id) for each in match_waiting(store)] == [("1", "slow")] * 2
 
 
 def test_an_interrupted_batch_goes_on(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

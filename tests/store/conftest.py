@@ -26,7 +26,7 @@ class Way:
 
     def __init__(self, settings: ServiceSettings, delay: timedelta | None) -> None:
         self.settings, self.delay = settings, delay
-        self.store = Store(settings.store)
+        self.store = Store(settings.store, notification_ids=settings.broker.notification_ids)
         self.index = SavedIndex(self.store, settings.data, settings.broker)
 
     def register(self, *subscriptions: Any, **options: Any) -> None:

@@ -12,11 +12,20 @@ from sardonyx.model import Notification
 from sardonyx.store import Store, engines
 from sardonyx.store.catalog import Catalog
 from sardonyx.store.components import INSTALLATION
+from sardonyx.store.contents import as_notifications
+from sardonyx.store.failures import DATABASE_ERRORS, is_disconnect
 from sardonyx.store.horizon import Horizon, check_sequence
 from sardonyx.store.namespace import identifier
-from sardonyx.store.notifications import as_notification
 
 __all__ = ["START", "Position", "check_listening", "listen"]
+
+
+class _Row(NamedTuple):
+    document: int | None
+    document_id: str
+    subscription_id: str
+    result: str | None
+    notification_id: str | None
 
 
 class Position(NamedTuple):
@@ -76,7 +85,8 @@ def listen(
         heard = time.monotonic()
         while True:
             if found := cursor.fetch():
-                yield from found
+                positions, rows = zip(*found, strict=True)
+                yield from zip(positions, _completed(store, rows), strict=True)
                 heard = time.monotonic()
                 continue
             is_held = cursor.horizon.is_waiting
@@ -88,6 +98,17 @@ def listen(
                     cursor.horizon.warn()
                 return
             list(connection.notifies(timeout=pause, stop_after=1))
+
+
+def _completed(store: Store, rows: Sequence[_Row], may_retry: bool = True) -> list[Notification]:
+    try:
+        with store.reading() as connection:
+            return as_notifications(connection, store.notification_ids, rows)
+    except DATABASE_ERRORS as error:
+        # A connection of the pool may have been closed while nothing came.
+        if may_retry and is_disconnect(error):
+            return _completed(store, rows, may_retry=False)
+        raise
 
 
 class _Cursor:
@@ -121,21 +142,21 @@ class _Cursor:
             self._number = self._last(f"number <= {self._number} AND transaction <= '{self._transaction}'")
         self.horizon = Horizon(catalog.namespace, self._number if self._is_by_number else 0)
 
-    def fetch(self) -> list[tuple[Position, Notification]]:
+    def fetch(self) -> list[tuple[Position, _Row]]:
         """The next notifications, if any can be read now."""
         end = self.horizon.advance(self._execute)
         return self._by_number(end) if self._is_by_number else self._by_transaction(end)
 
-    def _by_number(self, end: int) -> list[tuple[Position, Notification]]:
+    def _by_number(self, end: int) -> list[tuple[Position, _Row]]:
         found = []
         for transaction, number, *fields in self._select(f"number > {self._number}", "number"):
             if number > max(end, self._number + 1):
                 break
             self._transaction, self._number = max(self._transaction, transaction), number
-            found.append((Position(_BY_NUMBER + self._transaction, number), as_notification(*fields)))
+            found.append((Position(_BY_NUMBER + self._transaction, number), _Row(*fields)))
         return found
 
-    def _by_transaction(self, end: int) -> list[tuple[Position, Notification]]:
+    def _by_transaction(self, end: int) -> list[tuple[Position, _Row]]:
         position = f"('{self._transaction}'::xid8, {self._number})"
         unread = f"(transaction, number) > {position}"
         last_read = self._last(f"(transaction, number) <= {position}")
@@ -147,13 +168,13 @@ class _Cursor:
         )
         if rows:
             self._transaction, self._number = rows[-1][:2]
-        return [(Position(transaction, number), as_notification(*fields)) for transaction, number, *fields in rows]
+        return [(Position(transaction, number), _Row(*fields)) for transaction, number, *fields in rows]
 
     def _last(self, condition: str) -> int:
         return int(self._execute(f"SELECT coalesce(max(number), 0) FROM {self._table} WHERE {condition}")[0][0])
 
     def _select(self, condition: str, order: str) -> Sequence[Any]:
         return self._execute(
-            "SELECT transaction::text::bigint AS xid, number, document_id, subscription_id, result, notification_id "
+            f"SELECT transaction::text::bigint AS xid, number, {', '.join(_Row._fields)} "
             f"FROM {self._table} WHERE {condition} ORDER BY {order} LIMIT 1000"
         )

@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from functools import partial
 
 from sardonyx.model import Document
 from sardonyx.service.formats.batch import Batch
@@ -23,9 +22,10 @@ from sardonyx.store import Store
 from sardonyx.store.failures import is_disconnect
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.matching import match
+from sardonyx.store.matching import BrokerMatcher
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
+from sardonyx.store.waiting import is_overtaken
 
 __all__ = ["BusyError", "Publisher"]
 
@@ -55,8 +55,14 @@ class Publisher:
         joins: JoinMemory,
         on_news: Callable[[], None],
         observe: Callable[[float], None],
+        catch_up: Callable[[], None],
+        result_copies_bytes: int | None,
     ) -> None:
+        """`catch_up` matches the documents that wait for delayed subscriptions."""
         self._store = store
+        self._match = BrokerMatcher(population.broker)
+        self._catch_up, self._caught_up = catch_up, -1
+        self._copies_bytes = result_copies_bytes
         self._population = population
         self._joins = joins
         self._on_news = on_news
@@ -141,13 +147,19 @@ class Publisher:
             return [*ids, *extra] if extra else ids
 
         index = self._population.index
-        policy = PublishPolicy(quarantines=True, answers_duplicates=True, select=select)
+        policy = PublishPolicy(
+            quarantines=True, answers_duplicates=True, select=select, result_copies_bytes=self._copies_bytes
+        )
+        version = index.version
+        if version != self._caught_up and is_overtaken(self._store):
+            self._catch_up()
+        self._caught_up = version
         self._joins.repair()
         try:
-            with transaction(self._store, policy, index.version, index.broker.generation) as publishing:
+            with transaction(self._store, policy, version, index.broker.generation) as publishing:
                 references = References(population.streams, Lookup(publishing))
                 recipients = Recipients(references, population.areas, population.find)
-                published = batch.publish(publishing, partial(match, index.broker))
+                published = batch.publish(publishing, self._match)
         except BaseException:
             # Joins have met documents that are not there.
             self._joins.restore()

@@ -52,6 +52,7 @@ from sardonyx.store.opening import open_store
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
+from sardonyx.store.waiting import catch_up
 from sardonyx.subscriptions import read
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -59,6 +60,8 @@ __all__ = ["Service"]
 
 _ROOM_BYTES = 100 * 1024 * 1024
 """With less room on the disk nothing is published."""
+_RESULT_COPIES_BYTES = 64 * 1024 * 1024
+_TICK = timedelta(microseconds=1)
 _LONGEST_PAUSE_SECONDS = 30.0
 _PART_ROWS = 5_000
 """Subscriptions of an import that are written at a time; documents are published in between."""
@@ -87,7 +90,13 @@ class Service(Queries):
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         url, schema = self.settings.store_url, self.settings.schema_name
-        super().__init__(open_store(url, schema, is_in_data_folder=self.settings.store is None), self.settings.broker)
+        is_own, limit = self.settings.store is None, self.settings.result_copies_bytes
+        store = open_store(
+            url, schema, is_in_data_folder=is_own, notification_ids=self.settings.broker.notification_ids
+        )
+        super().__init__(store, self.settings.broker)
+        self._copies_bytes = _RESULT_COPIES_BYTES if limit is None and is_own else limit
+        self._last_arrival = self.clock.now() - _TICK
         search.prepare(self.store)
         self.population = LiveSubscriptions(self.store, self.settings)
         self.intake = Intake(self, self.population, self.settings)
@@ -103,7 +112,13 @@ class Service(Queries):
         self.joins = JoinMemory(self.store, self.population.index, self.settings.data / "joins")
         self.joins.restore()
         self._publisher = Publisher(
-            self.store, self.population, self.joins, self.log.look, self.metrics.publishing.observe
+            self.store,
+            self.population,
+            self.joins,
+            self.log.look,
+            self.metrics.publishing.observe,
+            lambda: self._delayed(catch_up),
+            self._copies_bytes,
         )
         self.open_streams = 0
         self.changing_endpoints = asyncio.Lock()
@@ -140,7 +155,7 @@ class Service(Queries):
             asyncio.create_task(self.log.run()),
             asyncio.create_task(_every(0.2, self.write_batches)),
             asyncio.create_task(_every(1, lambda: asyncio.to_thread(self.store.checkpoint))),
-            asyncio.create_task(_every(1, lambda: asyncio.to_thread(self.population.follow))),
+            asyncio.create_task(_every(1, lambda: asyncio.to_thread(self._follow))),
             asyncio.create_task(_every(5, self.match_waiting)),
             asyncio.create_task(_every(5, self.keep_claim)),
             asyncio.create_task(_every(60, self.watch)),
@@ -185,10 +200,15 @@ class Service(Queries):
     def _dated(self, documents: Sequence[Document]) -> list[Document]:
         """Documents with the time of their arrival, if they say none: after a restart joins need it again."""
         said, now = self.settings.broker.joins.timestamps or {}, self.clock.now()
-        return [
-            replace(each, timestamp=now) if each.timestamp is None and each.stream not in said else each
-            for each in documents
-        ]
+        if self._last_arrival - now > self.settings.broker.joins.ahead:
+            self._last_arrival = now - _TICK  # the clock was wrong, and has been set back
+        dated = list(documents)
+        for place, each in enumerate(dated):
+            if each.timestamp is None and each.stream not in said:
+                # FOLLOWED BY needs a strictly later time.
+                self._last_arrival = max(now, self._last_arrival + _TICK)
+                dated[place] = replace(each, timestamp=self._last_arrival)
+        return dated
 
     async def replay(self, dead_letter: int) -> Published | None:
         """Publish the document of a dead letter again; None if it holds none. If it is accepted, the letter is gone."""
@@ -232,10 +252,12 @@ class Service(Queries):
         known = self.subscription(subscription.subscription_id)
         if known is not None and known.is_the_same(subscription, wishes or Wishes(), delay):
             return Registered(subscription.subscription_id, self.population.index.version, is_new=False)
+        if known is not None and known.delay_seconds is not None and delay is None:
+            self._delayed(catch_up)  # or the next publisher would wait for that
         report = self._registration(wishes, delay).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
-        self._refresh("xscl" in (subscription.language, known and known.subscription.language))
+        self._refresh()
         area = None if wishes is None else wishes.area
         lag = self.population.update_database()
         warnings = (
@@ -275,7 +297,7 @@ class Service(Queries):
             shared = {"delay_seconds": delay, **asdict(wishes or Wishes())}
             subscriptions = with_options(read(subscriptions, defaults, for_service=True), self.store, shared)
         report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
-        self._refresh(True)
+        self._refresh()
         return replace(report, warnings=(*report.warnings, *self.population.update_database()))
 
     def _registration(self, wishes: Wishes | None, delay: timedelta | None) -> Registration:
@@ -293,13 +315,20 @@ class Service(Queries):
         if self.store.unregister(subscription_id):
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
         self.keys.forget(subscription_id)
-        self._refresh(True)
+        self._refresh()
         self.population.update_database()
 
-    def _refresh(self, may_join: bool) -> None:
+    def _refresh(self) -> None:
         """Match with the subscriptions as they are now; joins that are new have met no earlier document."""
         self.population.refresh()
-        if may_join and self.joins.is_used:
+        self._save_changed_joins()
+
+    def _follow(self) -> None:
+        self.population.follow()
+        self._save_changed_joins()
+
+    def _save_changed_joins(self) -> None:
+        if self.joins.is_outdated:
             self._publisher.between(self.joins.save)
 
     def explain(
@@ -354,10 +383,14 @@ class Service(Queries):
 
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
+        await asyncio.to_thread(self._delayed, match_waiting)
+        self.log.look()
+
+    def _delayed(self, match: Callable[..., object]) -> None:
+        """Call `match_waiting` or `catch_up` with this service's rules."""
         delayed = cache(self.all_delayed)  # most calls need none
         recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
-        await asyncio.to_thread(match_waiting, self.store, recipients.select, self.settings.broker)
-        self.log.look()
+        match(self.store, recipients.select, self.settings.broker, result_copies_bytes=self._copies_bytes)
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

@@ -197,6 +197,13 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
+    result_copies_bytes: int | None = Field(
+        default=None,
+        ge=0,
+        description="If the copies of equal results would take more bytes for one document, each is stored once, and "
+        "`notification.result` is null there for readers in SQL. None: 64 MiB in the data folder, and no limit in "
+        "a `store`.",
+    )
     broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
 
     @model_validator(mode="after")

@@ -33,6 +33,7 @@ class LiveSubscriptions:
     def __init__(self, store: Store, settings: ServiceSettings) -> None:
         self.areas = Areas()
         self.index = SavedIndex(store, settings.data / "index", settings.broker, on_areas=self._update_areas)
+        self.broker.notification_ids = store.notification_ids
         self._store = store
         self._settings = settings
         self._updating = threading.Lock()

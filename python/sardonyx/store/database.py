@@ -15,13 +15,17 @@ import sqlalchemy as sa
 
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import engines, tables
-from sardonyx.store.catalog import Catalog
-from sardonyx.store.components import INSTALLATION
+from sardonyx.store.catalog import Catalog, executor
+from sardonyx.store.namespace import literal
 from sardonyx.store.schema import is_own_file, locate, migrate
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
 _ROUNDS = 5
+_MAY_READ_EXTRAS = "SELECT " + " AND ".join(
+    f"has_table_privilege('{table.name}', 'SELECT')"
+    for table in (tables.held_notification, tables.shared_result, tables.derived_document)
+)
 
 
 class Database:
@@ -52,7 +56,11 @@ class Database:
                 if connection.dialect.name == "postgresql":
                     # Whatever the default is: after waiting for another process, its tables must be visible.
                     connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-                migrate(connection, self.namespace)
+                is_upgraded = migrate(connection, self.namespace)
+                has_extras = is_upgraded and (
+                    connection.dialect.name == "sqlite" or connection.exec_driver_sql(_MAY_READ_EXTRAS).scalar()
+                )
+                self.engine.update_execution_options(has_extras=has_extras)
                 is_ours = is_own_file(Catalog.of(connection, self.namespace))
             if is_ours:
                 engines.enable_wal(self.engine)
@@ -140,14 +148,21 @@ def version_of(connection: sa.Connection) -> int:
     return int(connection.scalar(sa.select(tables.store.c.version)) or 0)
 
 
+def has_extras(connection: sa.Connection | sa.Engine) -> bool:
+    """Whether the tables of held notifications, shared results and derived documents exist for this role."""
+    return bool(connection.get_execution_options()["has_extras"])
+
+
 def installation_lags(database: Database) -> bool:
     """Whether PostgreSQL matches what others insert, and does so with earlier subscriptions."""
     if database.engine.dialect.name != "postgresql":
         return False
     with database.reading() as connection:
-        catalog = Catalog.of(connection, database.namespace)
-        behind = "SELECT 1 FROM store WHERE version NOT IN (SELECT version FROM matching_state)"
-        return catalog.has(INSTALLATION) and bool(catalog.execute(behind))
+        # Resolving a name is served from the server's cache; `Catalog.has` would query its catalog.
+        function = literal(database.namespace.qualified("matching_subscriptions(bigint[], boolean, boolean)"))
+        execute = executor(connection)
+        is_installed = execute(f"SELECT to_regprocedure({function})")[0][0]
+        return bool(is_installed and execute("SELECT version FROM store EXCEPT SELECT version FROM matching_state"))
 
 
 class Turns:

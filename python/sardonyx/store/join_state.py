@@ -32,6 +32,12 @@ class JoinMemory:
         self._folder = folder
         self._name = store.identity
         self._is_wrong = False
+        self._saved_version = index.joins_version
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether joins changed since the last `save`; after a restart, new ones would meet earlier documents."""
+        return self.is_used and self._saved_version != self._index.joins_version
 
     @property
     def is_used(self) -> bool:
@@ -48,8 +54,10 @@ class JoinMemory:
 
     def save(self) -> None:
         """Write the state, if there are joins."""
+        version = self._index.joins_version
         self.repair()
         self._save()
+        self._saved_version = version
 
     def _save(self) -> None:
         if not self.is_used:

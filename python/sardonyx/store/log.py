@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.queries import as_notification
+from sardonyx.store.contents import as_records
 from sardonyx.store.records import StoredNotification
 
 _MANY_FOLLOWED = 300
@@ -17,7 +17,7 @@ LONGEST_PAYLOAD = 20_000
 Filter = tuple[str, str] | None
 """A column (`endpoint` or `subscription_id`) and its value; None selects all notifications."""
 _Page = list[StoredNotification]
-_notification, _document = tables.notification.c, tables.document.c
+_notification = tables.notification.c
 
 
 def read(store: Store, after: int, up_to: int, limit: int, key: Filter) -> tuple[_Page, int]:
@@ -38,13 +38,7 @@ def _select(store: Store, after: int, up_to: int, limit: int, wanted: sa.ColumnE
     asked = sa.select(tables.notification).where(wanted, _notification.number > after, _notification.number <= up_to)
     with store.reading() as connection:
         rows = connection.execute(asked.order_by(_notification.number).limit(limit)).all()
-        # Once each, however many subscriptions a document matched.
-        short = sa.case((sa.func.length(_document.payload) <= LONGEST_PAYLOAD, _document.payload))
-        texts = sa.select(_document.number, _document.stream, short)
-        numbers = sorted({row.document for row in rows if row.document is not None})
-        found = connection.execute(texts.where(_document.number.in_(numbers))).all() if numbers else []
-    documents = {number: (stream or None, payload) for number, stream, payload in found}
-    return [as_notification(row, *documents.get(row.document, (None, None))) for row in rows]
+        return as_records(connection, store.notification_ids, rows, LONGEST_PAYLOAD)
 
 
 def number_before(store: Store, since: datetime | None) -> int:

@@ -1,29 +1,30 @@
-"""Appends to the log of notifications.
+"""Appends to the log of notifications, so that each subscription gets documents in their order.
 
-The rows of a large fan-out would block other publishers for seconds. Its recipients are therefore committed as batches,
-which `flush` turns into rows soon after.
+Two kinds of notification are committed before they are in the log, and nothing may overtake them:
+
+- A large fan-out, whose rows would block other publishers for seconds, is queued as batches that `flush` writes soon
+  after. Later notifications queue behind these or, if a batch cannot express them, write them first.
+- Those of a delayed subscription are held until they are due, or until the subscription gets a later one.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
-from dataclasses import replace
-from typing import TypeAlias
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
 
-from sardonyx.model import Notification
 from sardonyx.store import tables
-from sardonyx.store.database import Database
+from sardonyx.store.database import Database, has_extras
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
 
 Row: TypeAlias = tuple[int | None, str, str, str | None, str | None]
-"""A notification to write, with the values of `_COLUMNS`."""
+"""A notification to write, with the values of `COLUMNS`."""
 
-_COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
+COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
 # All notifications of a transaction in one statement: after each one, other threads may take the interpreter.
 _INSERT_NOTIFICATIONS = {
     "sqlite": """
@@ -48,15 +49,90 @@ FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER
 _TEXT_CHARACTERS = 50_000_000
 """So much is written in one statement: databases take a gigabyte at most, and JSON may need six bytes for each."""
 
-_batch, _notification = tables.notification_batch.c, tables.notification.c
+_BACKLOG = """
+SELECT EXISTS (SELECT 1 FROM notification_batch), {has_held}, min(delay) FROM (
+    SELECT min(delay_seconds) AS delay FROM subscription WHERE delay_seconds IS NOT NULL
+    UNION ALL SELECT min(delay_seconds) FROM former_subscription
+) AS delays
+"""
+_AMONG = {
+    "sqlite": "IN (SELECT value FROM json_each(?))",
+    "postgresql": "= ANY (ARRAY(SELECT json_array_elements_text(%s::json)))",
+}
+
+_batch, _notification, _held = tables.notification_batch.c, tables.notification.c, tables.held_notification.c
 
 
-def append(connection: sa.Connection, rows: Sequence[Row], endpoints: Sequence[str | None] = ()) -> None:
-    """Write notifications, each for its entry of `endpoints`, or else for its subscription's current endpoint."""
-    if endpoints:
-        given = [dict(zip(_COLUMNS, row, strict=True), endpoint=to) for row, to in zip(rows, endpoints, strict=True)]
-        connection.execute(sa.insert(tables.notification), given)
-        return
+class FanOut(NamedTuple):
+    """Notifications of one document without results or stored ids: what a batch can express."""
+
+    document: int
+    document_id: str
+    subscription_ids: Sequence[str]
+
+    def rows(self) -> list[Row]:
+        """A row for each subscription."""
+        number, name, ids = self
+        return [(number, name, each, None, None) for each in ids]
+
+
+class Backlog(NamedTuple):
+    """What a writer has to consider, whichever process brought it about."""
+
+    has_batches: bool
+    has_held: bool
+    shortest_delay: float | None
+    """In seconds; None if no subscription has a delay, or had one lately."""
+
+    @classmethod
+    def read(cls, connection: sa.Connection) -> Backlog:
+        """Ask the database, in one statement."""
+        has_held = f"EXISTS (SELECT 1 FROM {tables.held_notification.name})" if has_extras(connection) else "false"
+        return cls(*connection.exec_driver_sql(_BACKLOG.format(has_held=has_held)).one())
+
+
+def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
+    """Add `rows`, and then `fan_outs`, which may be queued."""
+    if backlog.has_batches and rows:
+        flush(connection)
+    if backlog.has_held:
+        release(connection, {row[2] for row in rows}.union(*(each.subscription_ids for each in fan_outs)))
+    is_queuing = backlog.has_batches and not rows
+    direct, batches, small = list(rows), [], 0
+    for each in fan_outs:
+        ids = each.subscription_ids
+        is_queuing = is_queuing or len(ids) > MANY
+        if not is_queuing:
+            direct += each.rows()
+            continue
+        small += len(ids) if len(ids) <= MANY else 0
+        parts = (ids[start : start + MANY] for start in range(0, len(ids), MANY))
+        batches += [{"document": each.document, "subscription_ids": json.dumps(part)} for part in parts]
+    _insert(connection, direct)
+    if batches:
+        connection.execute(sa.insert(tables.notification_batch), batches)
+    if small > MANY // 4:
+        # Bulk publishers write as much as they queue, or they would outrun `flush_next` for ever.
+        flush(connection, small)
+
+
+def release(connection: sa.Connection, subscription_ids: Collection[str], later: Sequence[Any] = ()) -> list[Any]:
+    """Log what is held for some subscriptions, and then `later`; returns both: mappings of `COLUMNS` and `endpoint`."""
+    rows = []
+    if subscription_ids and has_extras(connection):
+        take = (
+            f"DELETE FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[connection.dialect.name]} "
+            f"RETURNING {', '.join(COLUMNS)}, endpoint"
+        )
+        taken = connection.exec_driver_sql(take, (json.dumps(list(subscription_ids)),))
+        rows = [dict(zip((*COLUMNS, "endpoint"), row, strict=True)) for row in sorted(taken)]
+    if rows := [*rows, *later]:
+        connection.execute(sa.insert(tables.notification), rows)
+    return rows
+
+
+def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
+    """Write rows, each for its subscription's current endpoint."""
     for part in _parts(rows):
         connection.exec_driver_sql(_INSERT_NOTIFICATIONS[connection.dialect.name], (json.dumps(part),))
 
@@ -73,16 +149,6 @@ def _parts(rows: Sequence[Row]) -> Iterator[Sequence[object]]:
         yield rows[start:]
 
 
-def enqueue(connection: sa.Connection, document: int, subscription_ids: Sequence[str]) -> None:
-    """Store who is notified of a document."""
-    rows = [
-        {"document": document, "subscription_ids": json.dumps(subscription_ids[start : start + MANY])}
-        for start in range(0, len(subscription_ids), MANY)
-    ]
-    if rows:
-        connection.execute(sa.insert(tables.notification_batch), rows)
-
-
 def flush(connection: sa.Connection, limit: int | None = None) -> None:
     """Turn the oldest batches into rows: all, or until `limit` rows are written."""
     queue = sa.select(_batch.number, _batch.document, tables.document.c.document_id).join(tables.document)
@@ -91,7 +157,7 @@ def flush(connection: sa.Connection, limit: int | None = None) -> None:
         take = sa.delete(tables.notification_batch).where(_batch.number == number).returning(_batch.subscription_ids)
         # If another process has taken it, this waits for its commit, and so keeps the order.
         ids = json.loads(connection.scalar(take) or "[]")
-        append(connection, [(document, name, each, None, None) for each in ids])
+        _insert(connection, FanOut(document, name, ids).rows())
         written += len(ids)
         if limit is not None and written >= limit:
             return
@@ -107,18 +173,14 @@ def flush_next(database: Database) -> bool:
     return True
 
 
-def recipients(connection: sa.Connection, document: int) -> list[str]:
-    """The subscriptions that are notified of a stored document, in rows or batches."""
+def recipients(connection: sa.Connection, document: int, *, with_held: bool = True) -> list[str]:
+    """The subscriptions that are notified of a stored document, in rows or batches, or when their delay is over."""
     rows = sa.select(_notification.subscription_id).where(_notification.document == document)
     queued = sa.select(_batch.subscription_ids).where(_batch.document == document).order_by(_batch.number)
     # Batches first: PostgreSQL may flush one between the two statements.
     later = [name for names in connection.scalars(queued) for name in json.loads(names)]
+    if with_held and has_extras(connection):
+        later += connection.scalars(sa.select(_held.subscription_id).where(_held.document == document))
     written = list(connection.scalars(rows.order_by(_notification.number)))
     known = set(written)
     return written + [name for name in later if name not in known]
-
-
-def as_notification(document_id: str, subscription_id: str, result: str | None, name: str | None) -> Notification:
-    """A row of `notification` as an object."""
-    made = Notification.of(document_id, subscription_id, result)
-    return made if name is None else replace(made, notification_id=name)

@@ -6,8 +6,10 @@ import logging
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
+from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import Store, engines, search
 from sardonyx.store.catalog import Catalog
+from sardonyx.store.database import has_extras
 from sardonyx.store.horizon import check_sequence
 from sardonyx.store.schema import has_store, is_own_file, schemas_with_stores
 
@@ -16,8 +18,23 @@ __all__ = ["open_store"]
 _log = logging.getLogger("sardonyx")
 
 
-def open_store(url: str, schema: str | None, *, is_in_data_folder: bool) -> Store:
+def open_store(
+    url: str, schema: str | None, *, is_in_data_folder: bool, notification_ids: IdRule | None = None
+) -> Store:
     """Open the store, or create it. Raises `SettingsError`, before writing, if the service cannot work there."""
+    store = _open(url, schema, is_in_data_folder)
+    if not has_extras(store.engine):
+        store.close()
+        raise SettingsError(
+            "this role may not upgrade the store, or not read its tables sardonyx_*; open it once as the owner of its "
+            "tables, and grant this role on those what it has on the others"
+        )
+    store.notification_ids = ids = NotificationIds(notification_ids)
+    ids.warns = ids.rule == "without_stream"
+    return store
+
+
+def _open(url: str, schema: str | None, is_in_data_folder: bool) -> Store:
     if url.startswith(("postgresql://", "postgresql+")):
         return Store(url, schema=schema, precheck=_check_postgresql)
     if not is_in_data_folder:

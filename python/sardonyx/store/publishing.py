@@ -11,10 +11,11 @@ import sqlalchemy as sa
 from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import notifications, tables
+from sardonyx.store.contents import share_results, write_derived
 from sardonyx.store.database import Database
 from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matches, Select
-from sardonyx.store.notifications import Row
+from sardonyx.store.notifications import Backlog, FanOut, Row
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import let_wait
 
@@ -32,6 +33,8 @@ _UNREADABLE = {
 }
 """Documents that nothing can be said about; joins refuse others, which filters have received."""
 
+_ByCause = dict[str | None, list[Notification]]
+
 
 @dataclass(frozen=True, slots=True)
 class PublishPolicy:
@@ -44,6 +47,8 @@ class PublishPolicy:
     """Whether the recipients of a duplicate are looked up."""
     select: Select = lambda _document, ids: ids
     """Called once for each new document. Ids that it adds get a notification without a result."""
+    result_copies_bytes: int | None = None
+    """Past this size of their copies, the equal results of a document are stored once."""
 
 
 @contextmanager
@@ -82,9 +87,10 @@ class Transaction:
         for letter in matches.letters:
             if letter.document_id not in refused:
                 undecided.setdefault(letter.document_id or "", []).append(letter)
-        notified = self._notify([each for each in run if each.document_id in numbers], numbers, matches)
+        backlog = Backlog.read(connection)
+        notified = self._notify([each for each in run if each.document_id in numbers], numbers, matches, backlog)
         write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
-        let_wait(connection, numbers.values(), self.version)
+        let_wait(connection, numbers.values(), self.version, backlog.shortest_delay)
 
         def answer(document: Document) -> Published:
             name = document.document_id
@@ -93,7 +99,8 @@ class Transaction:
                 return Published(*about, numbers[name], notified[name], undecided=tuple(undecided.get(name, ())))
             if name in refused:
                 return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
-            ids = notifications.recipients(connection, duplicates[name]) if self.policy.answers_duplicates else ()
+            is_wanted = self.policy.answers_duplicates
+            ids = notifications.recipients(connection, duplicates[name], with_held=False) if is_wanted else ()
             return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
 
         return list(map(answer, run))
@@ -114,12 +121,19 @@ class Transaction:
         return None
 
     def _notify(
-        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog
     ) -> dict[str, tuple[str, ...]]:
         """Write the notifications in the order of their documents; returns the recipients of each."""
         caused = _by_cause(found.notifications, numbers)
         notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
+        fan_outs: list[FanOut] = []
+
+        def add(own: list[Row]) -> None:
+            rows.extend(row for earlier in fan_outs for row in earlier.rows())
+            fan_outs.clear()
+            rows.extend(own)
+
         for document in new:
             name, number = document.document_id, numbers[document.document_id]
             complete, results = caused.get(name, []), found.results.get(name, {})
@@ -129,19 +143,29 @@ class Transaction:
                 chosen, covered = set(ids), set(matched)
                 complete = [each for each in complete if each.document_id != name or each.subscription_id in chosen]
                 ids = [each for each in ids if each not in covered]
-                rows += _rows(complete, numbers)
             notified[name] = (*(each.subscription_id for each in complete), *ids)
-            if len(ids) > notifications.MANY and not results:
-                notifications.enqueue(self.connection, number, ids)
-            else:
-                rows += [(number, name, each, results.get(each), None) for each in ids]
-        notifications.append(self.connection, rows + _rows(caused.get(None, ()), numbers))
+            if complete or results:
+                own = _rows(complete, numbers) + [(number, name, each, results.get(each), None) for each in ids]
+                add(share_results(self.connection, own, self.policy.result_copies_bytes))
+            elif ids:
+                fan_outs.append(FanOut(number, name, ids))
+        if None in caused:
+            add(_rows(caused[None], numbers))
+            self._keep_derived(found.derived, caused, numbers)
+        notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
 
+    def _keep_derived(self, derived: Sequence[Document], caused: _ByCause, numbers: Mapping[str, int]) -> None:
+        if numbers:
+            made_by = {each.notification_id: numbers[name] for name in numbers for each in caused.get(name, ())}
+            last = max(numbers.values())  # stands in where a derived document led to another
+            origins = {each.document_id: made_by.get(each.document_id, last) for each in caused[None]}
+            write_derived(self.connection, [each for each in derived if each.document_id in origins], origins)
 
-def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> dict[str | None, list[Notification]]:
+
+def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> _ByCause:
     """Notifications by the new document that caused them; under None those of derived documents."""
-    caused: dict[str | None, list[Notification]] = {}
+    caused: _ByCause = {}
     for each in found:
         name: str | None = each.document_id
         if name not in numbers:

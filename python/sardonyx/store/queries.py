@@ -8,9 +8,10 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from sardonyx.model import Subscription, notification_id
+from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, search, tables
+from sardonyx.store.contents import as_records
 from sardonyx.store.records import (
     Attempt,
     Cause,
@@ -24,7 +25,7 @@ from sardonyx.store.records import (
     Story,
 )
 
-__all__ = ["MANY", "Queries", "as_notification", "next_stream"]
+__all__ = ["MANY", "Queries", "next_stream"]
 
 MANY = 10_000
 """Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
@@ -199,9 +200,7 @@ class Queries:
         newest: bool = False,
     ) -> list[StoredNotification]:
         """Notifications behind a place in the log, in its order, or the `newest` first."""
-        asked = sa.select(*tables.notification.c, _document.stream)
-        asked = asked.select_from(tables.notification.outerjoin(tables.document))
-        asked = asked.where(_notification.number > after)
+        asked = sa.select(tables.notification).where(_notification.number > after)
         for column, value in (
             (_notification.subscription_id, subscription_id),
             (_notification.endpoint, endpoint),
@@ -211,7 +210,7 @@ class Queries:
                 asked = asked.where(column == value)
         asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         with self.store.reading() as connection:
-            return [as_notification(row, row.stream or None) for row in connection.execute(asked)]
+            return as_records(connection, self.store.notification_ids, connection.execute(asked).all())
 
     def endpoints(
         self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
@@ -342,27 +341,6 @@ def _as_document(row: Any) -> StoredDocument:
         row.size,
         row.notifications,
         getattr(row, "payload", None),
-    )
-
-
-def as_notification(row: Any, stream: str | None, payload: bytes | None = None) -> StoredNotification:
-    """A row of `notification` as a record."""
-    # PostgreSQL makes notifications without this name.
-    name = row.notification_id or notification_id(row.document_id, row.subscription_id)
-    if stream is not None:
-        # Documents of two streams may have the same id; whoever drops what came twice must get both.
-        name = notification_id(stream, name)
-    return StoredNotification(
-        row.number,
-        name,
-        row.document,
-        row.document_id,
-        stream,
-        row.subscription_id,
-        row.endpoint,
-        row.result,
-        row.notified_at,
-        payload,
     )
 
 

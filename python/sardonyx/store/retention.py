@@ -17,7 +17,7 @@ _AT_A_TIME = 20_000
 _DELETED_AT_A_TIME = 500
 _MOST_DELETED_AT_A_TIME = 100_000
 _KEPT_DAYS = {NOTICES: 30.0}
-_UNFINISHED = (tables.waiting_document, tables.notification_batch)
+_UNFINISHED = (tables.waiting_document, tables.notification_batch, tables.held_notification)
 
 _document, _told = tables.document.c, tables.notification.c
 _endpoint, _letter, _attempt = tables.endpoint.c, tables.dead_letter.c, tables.attempt.c

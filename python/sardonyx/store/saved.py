@@ -55,6 +55,8 @@ class SavedIndex:
         self.broker, self.version = self._load(settings)
         self.refused: list[DeadLetter] = []
         """Subscriptions of the store that this broker cannot take, each with the reason."""
+        self.joins_version = 0
+        """The last version at which `refresh` changed a join."""
         self.refresh()
 
     def _files(self) -> list[tuple[int, Path]]:
@@ -78,12 +80,17 @@ class SavedIndex:
     def refresh(self) -> int:
         """Apply what changed in the store; returns the version that the broker now has."""
         with self._changing, self._store.reading() as connection, read_changes(connection, self.version) as changes:
+            joins, has_new_joins = self.broker.index.view().joins, False
             if changes.unregistered:
                 self.broker.unregister(name for _, name in changes.unregistered)
             if self._on_areas and (areas := read_areas(connection, self.version if self._has_areas else None)):
                 self._on_areas(areas)
                 self._has_areas = True
-            self.refused += load(self.broker, changes.registered)
+            for table in changes.registered:
+                self.refused += load(self.broker, [table])
+                has_new_joins |= "xscl" in table["language"].unique().to_pylist()
+            if has_new_joins or joins != self.broker.index.view().joins:
+                self.joins_version = changes.version
             self.version = changes.version
         return self.version
 

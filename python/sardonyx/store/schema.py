@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -25,6 +27,8 @@ _SIGNATURE = {
 _SHARED_TABLE = "alembic_version"
 _LAST_SHARED_REVISION = "0005"
 """Up to this revision a store may have its version in Alembic's default table."""
+_OLDEST_USABLE = "0005"
+"""From this revision on `Store` works without an upgrade; the service does not."""
 _POSTPONED = ("42501", "25006", "55P03", "SQLITE_READONLY")
 """Error codes: insufficient privilege, read-only transaction, lock not available, read-only file."""
 
@@ -76,9 +80,10 @@ def locate(engine: sa.Engine, schema: str | None) -> Namespace:
         return next((each for each in candidates if has_store(Catalog.of(connection, each))), candidates[0])
 
 
-def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> None:
+def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bool:
     """Create the tables, or upgrade those of an earlier release; a current store is only read.
 
+    Returns False if this role may not upgrade the store, but `Store` can work on it as it is.
     Raises `SettingsError`, before writing, if one of their names is in use or the store is of a later release.
     """
     namespace = namespace or locate(connection.engine, None)
@@ -102,8 +107,23 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> No
     if revision is not None and revision not in known:
         newer = f"the store has the version {revision}, and this program knows those up to {known[-1]}"
         raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
-    if revision != known[-1]:
-        _upgrade(connection, namespace.schema if is_postgresql else None, revision)
+    if revision != known[-1] and (revision is None or _revisions(catalog, VERSION_TABLE)):
+        with _if_permitted(connection, revision):
+            _upgrade(connection, namespace.schema if is_postgresql else None, revision)
+            revision = known[-1]
+    return revision == known[-1]
+
+
+@contextmanager
+def _if_permitted(connection: sa.Connection, revision: str | None) -> Iterator[None]:
+    """A savepoint for changes that are left to another role if this one may not make them."""
+    try:
+        with connection.begin_nested():
+            yield
+    except sa.exc.DBAPIError as error:
+        code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "sqlite_errorname", None)
+        if code not in _POSTPONED or (revision or "") < _OLDEST_USABLE:
+            raise
 
 
 def _known_revisions() -> list[str]:
@@ -149,14 +169,9 @@ def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
             f"INSERT INTO {own} VALUES ('{revision}')",
             *([f"DROP TABLE {shared}"] if is_ours else []),
         ]
-    try:
-        with connection.begin_nested():
-            for statement in statements:
-                catalog.execute(statement)
-    except sa.exc.DBAPIError as error:
-        code = getattr(error.orig, "sqlstate", None) or getattr(error.orig, "sqlite_errorname", None)
-        if code not in _POSTPONED or revision != _known_revisions()[-1]:
-            raise
+    with _if_permitted(connection, revision):
+        for statement in statements:
+            catalog.execute(statement)
     return revision
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Protocol
 
@@ -13,16 +14,18 @@ from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import Changes, load, read_changes
+from sardonyx.store.contents import as_notifications
 from sardonyx.store.database import Database, version_of
 from sardonyx.store.documents import key, refusal, runs, stored
 from sardonyx.store.matching import Matches
-from sardonyx.store.notifications import as_notification
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
+from sardonyx.store.waiting import catch_up, is_overtaken
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Publisher", "Store"]
@@ -146,11 +149,14 @@ class Store(Database):
             version = version_of(connection)
             storable = [document for document in given if refusal(document) is None]
             unseen = set(map(key, storable)) - stored(connection, storable)
+            is_behind = is_overtaken(connection)
+        if is_behind:
+            catch_up(self, settings=getattr(publisher, "settings", None))
         matched = []
         for run in runs(given):
             new = [document for document in run if key(document) in unseen and refusal(document) is None]
             unseen.difference_update(map(key, new))
-            matched.append((run, _Prematched(new, publisher)))
+            matched.append((run, _Prematched(new, publisher, self.notification_ids)))
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
         repetitions = 0
@@ -167,18 +173,34 @@ class Store(Database):
     def notifications(self, after: int = 0, limit: int = 1000) -> list[tuple[int, Notification]]:
         """The notifications behind number `after`, at most `limit`, each with its number; they ascend."""
         columns = tables.notification.c
-        fields = (columns.document_id, columns.subscription_id, columns.result, columns.notification_id)
+        fields = (
+            columns.document,
+            columns.document_id,
+            columns.subscription_id,
+            columns.result,
+            columns.notification_id,
+        )
         asked = sa.select(columns.number, *fields).where(columns.number > after).order_by(columns.number).limit(limit)
         with self.reading() as connection:
-            return [(number, as_notification(*rest)) for number, *rest in connection.execute(asked)]
+            rows = connection.execute(asked).all()
+            found = as_notifications(connection, self.notification_ids, rows)
+        return [(row.number, each) for row, each in zip(rows, found, strict=True)]
 
 
 class _Prematched:
     """The matches of documents that were new before the transaction."""
 
-    def __init__(self, documents: Sequence[Document], publisher: Publisher) -> None:
+    def __init__(self, documents: Sequence[Document], publisher: Publisher, ids: NotificationIds) -> None:
         self._names = {document.document_id for document in documents}
         self.matches = Matches.of(publisher.publish_many(documents))
+        if ids.rule is not None:
+            streams = {each.document_id: each.stream for each in (*documents, *self.matches.derived)}
+
+            def by_rule(each: Notification) -> Notification:
+                about = (each.document_id, each.subscription_id, streams.get(each.document_id))
+                return replace(each, notification_id=ids.of_stored(each.notification_id, *about))
+
+            self.matches.notifications = list(map(by_rule, self.matches.notifications))
 
     def narrow(self, new: Sequence[Document]) -> Matches:
         """Drop the documents that another process has stored since."""

@@ -29,13 +29,16 @@ __all__ = [
     "api_key",
     "attempt",
     "dead_letter",
+    "derived_document",
     "document",
     "document_alias",
     "endpoint",
     "former_subscription",
+    "held_notification",
     "metadata",
     "notification",
     "notification_batch",
+    "shared_result",
     "source",
     "source_item",
     "store",
@@ -199,8 +202,8 @@ notification = Table(
 
 `document` is null where a join made the document, which is not stored, and where a join found the document
 of its last block in an earlier call of `Store.publish`. `notification_id` is null where it
-follows from the two other ids (`sardonyx.model.notification_id`). `endpoint` is
-where the subscription's notifications went when this one was made.
+follows from the two other ids (`sardonyx.notification_ids`). `endpoint` is where the subscription's notifications went
+when this one was made. `result` is null for filters, and where it is in `shared_result`.
 
 In PostgreSQL a transaction may commit after one with greater numbers: use `sardonyx.relational.listen` there.
 """
@@ -284,6 +287,43 @@ waiting_document = Table(
 
 Those without one were, as they stood at some version from `first_version` to `last_version`.
 """
+
+held_notification = Table(
+    "sardonyx_held_notification",
+    metadata,
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
+    Column("subscription_id", Text, primary_key=True, index=True),
+    Column("document_id", Text, nullable=False),
+    Column("result", Text),
+    Column("notification_id", Text),
+    Column("endpoint", Text),
+    Column("delay_seconds", Double, nullable=False),
+    Column("due_at", MOMENT, nullable=False, index=True),
+)
+"""Notifications that are matched, but whose delay is not over. When one is due, all of its delay move to the log."""
+
+shared_result = Table(
+    "sardonyx_shared_result",
+    metadata,
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
+    Column("digest", Text, primary_key=True),
+    Column("notifications", Text, nullable=False),
+    Column("result", Text, nullable=False),
+)
+"""Results that the service stores once, since their copies would exceed its setting `result_copies_bytes`.
+
+`notifications` names the rows of `notification` that have it: a JSON list of `[subscription_id, notification_id]`.
+"""
+
+derived_document = Table(
+    "sardonyx_derived_document",
+    metadata,
+    Column("document_id", Text, primary_key=True),
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), nullable=False, index=True),
+    Column("stream", Text, nullable=False),
+    Column("payload", LargeBinary, nullable=False),
+)
+"""Documents that a join published and somebody was notified of; they are deleted with the `document` that led there."""
 
 endpoint = Table(
     "endpoint",

@@ -1,11 +1,17 @@
-"""Notifications that may wait: many documents are matched at once, some time after they came."""
+"""Notifications that may wait: many documents are matched at once, some time after they came.
+
+A document is matched once, for all delays, when the shortest is over. The notifications of a longer delay are held
+until the oldest of them is due.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from functools import cached_property
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import sqlalchemy as sa
@@ -16,26 +22,32 @@ from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
-from sardonyx.store.database import Database, version_of
+from sardonyx.store.contents import share_results
+from sardonyx.store.database import Database, has_extras, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Select
-from sardonyx.store.notifications import append
+from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release
 from sardonyx.subscriptions.tabular import SCHEMA
 
-__all__ = ["let_wait", "match_waiting"]
+__all__ = ["catch_up", "is_overtaken", "let_wait", "match_waiting"]
 
 _DOCUMENTS = 1000
 """Documents that are matched in one transaction."""
+_SUBSCRIPTIONS = 200
+"""Subscriptions whose held notifications are logged in one transaction."""
 _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
-_DELAYED = pa.schema([*SCHEMA, ("version", pa.int64()), ("until_version", pa.int64()), ("endpoint", pa.string())])
-_SHORTEST = """
-SELECT min(delay) FROM (
-    SELECT min(delay_seconds) AS delay FROM subscription WHERE delay_seconds IS NOT NULL
-    UNION ALL SELECT min(delay_seconds) FROM former_subscription
-) AS delays
+_TERMS = {"version": pa.int64(), "until_version": pa.int64(), "endpoint": pa.string(), "delay_seconds": pa.float64()}
+_DELAYED = pa.schema([*SCHEMA, *_TERMS.items()])
+_OVERTAKEN = """
+SELECT 1 FROM former_subscription AS f
+WHERE f.until_version > (SELECT min(first_version) FROM waiting_document) AND EXISTS (
+    SELECT 1 FROM subscription AS s WHERE s.subscription_id = f.subscription_id AND s.delay_seconds IS NULL
+) LIMIT 1
 """
+
+_waiting, _held, _document = tables.waiting_document.c, tables.held_notification.c, tables.document.c
 
 
 class _Delayed(NamedTuple):
@@ -45,33 +57,35 @@ class _Delayed(NamedTuple):
     version: int
     until_version: int
     endpoint: str | None
+    delay_seconds: float
 
 
-class _Waiting(NamedTuple):
-    """A row of `waiting_document`."""
-
-    document: int
-    first_version: int
-    last_version: int
+_Recipient = tuple[_Delayed, str | None]
+"""A subscription with its result."""
 
 
-def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int) -> None:
+def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int, delay: float | None) -> None:
     """Keep new documents for delayed subscriptions, if there are any; the others matched as of a version or later."""
-    if numbers and (delay := connection.exec_driver_sql(_SHORTEST).scalar()) is not None:
+    if numbers and delay is not None:
         due_at = datetime.now(UTC) + timedelta(seconds=delay)
         row = {"due_at": due_at, "first_version": first_version, "last_version": version_of(connection)}
         connection.execute(sa.insert(tables.waiting_document), [{"document": number, **row} for number in numbers])
 
 
 def match_waiting(
-    store: Database, select: Select | None = None, settings: BrokerSettings | None = None
+    store: Database,
+    select: Select | None = None,
+    settings: BrokerSettings | None = None,
+    *,
+    result_copies_bytes: int | None = None,
 ) -> PublishReport:
-    """Make the notifications of subscriptions with a delay, for all documents since the last time.
+    """Make the notifications of subscriptions whose delay is over, for all documents since their last time.
 
-    Does nothing while no document has waited for the shortest delay yet, so it may be called often, and by several
-    processes. The notifications are those that the subscriptions would have had without a delay: of a subscription that
-    was changed or removed meanwhile, the documents before count as well. If it is interrupted, the next call goes on.
-    With `select` only the subscriptions that it chooses are notified. `settings` are those of the broker that matches.
+    Does nothing while none is due, so it may be called often, by several threads and processes. The notifications are
+    those that the subscriptions would have had without a delay: of one that was changed or removed meanwhile, the
+    documents before count as well. If it is interrupted, the next call goes on. `select` is called for each document in
+    turn, and names the delayed subscriptions to notify. `settings` are those of the broker that matches, and
+    `result_copies_bytes` is the service's setting.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -80,35 +94,51 @@ def match_waiting(
     ...     len(at_once), [found.subscription_id for found in match_waiting(store)]
     (0, ['big'])
     """
-    waiting = tables.waiting_document.c
     with store.reading() as connection:
-        if connection.scalar(sa.select(waiting.document).where(_is_due(connection)).limit(1)) is None:
-            return PublishReport((), (), 0)
-        columns = (waiting.document, waiting.first_version, waiting.last_version)
-        rows = [_Waiting(*row) for row in connection.execute(sa.select(*columns).order_by(waiting.document))]
-        broker, delayed = _subscriptions(connection, min(row.first_version for row in rows), settings)
-    notifications: list[Notification] = []
-    letters: list[DeadLetter] = []
-    documents = 0
-    for start in range(0, len(rows), _DOCUMENTS):
-        report = _match(store, rows[start : start + _DOCUMENTS], broker, delayed, select)
-        notifications += report.notifications
-        letters += report.dead_letters
-        documents += report.documents
+        due = _due_delays(connection)
+        if connection.scalar(sa.select(sa.exists().where(_is_due(connection, _waiting.due_at)))):
+            due.add(Backlog.read(connection).shortest_delay or 0)
+    if not due:
+        return PublishReport((), (), 0)
+    matching = _Round(store, due, select, settings, result_copies_bytes)
+    matching.match_all()
+    matching.release_due()
     former = tables.former_subscription
-    oldest = sa.select(sa.func.coalesce(sa.func.min(waiting.first_version), _NEVER)).scalar_subquery()
+    oldest = sa.select(sa.func.coalesce(sa.func.min(_waiting.first_version), _NEVER)).scalar_subquery()
     with store.writing() as connection:
         is_old = former.c.changed_at < datetime.now(UTC) - _KEPT
         connection.execute(sa.delete(former).where(is_old, former.c.until_version <= oldest))
-    return PublishReport(tuple(notifications), tuple(letters), documents)
+    return PublishReport(tuple(matching.notifications), tuple(matching.letters), matching.documents)
 
 
-def _is_due(connection: sa.Connection) -> sa.ColumnElement[bool]:
-    """Whether a document has waited long enough.
+def is_overtaken(source: Database | sa.Connection) -> bool:
+    """Whether documents wait for a subscription that has lost its delay: `catch_up` before publishing more."""
+    with source.reading() if isinstance(source, Database) else nullcontext(source) as connection:
+        return connection.exec_driver_sql(_OVERTAKEN).scalar() is not None
+
+
+def catch_up(
+    store: Database,
+    select: Select | None = None,
+    settings: BrokerSettings | None = None,
+    *,
+    result_copies_bytes: int | None = None,
+) -> None:
+    """Match all waiting documents now, and hold their notifications; otherwise as `match_waiting`."""
+    _Round(store, set(), select, settings, result_copies_bytes).match_all()
+
+
+def _due_delays(connection: sa.Connection) -> set[float]:
+    due = sa.select(_held.delay_seconds).where(_is_due(connection, _held.due_at)).distinct()
+    return set(connection.scalars(due)) if has_extras(connection) else set()
+
+
+def _is_due(connection: sa.Connection, due_at: sa.ColumnElement[datetime]) -> sa.ColumnElement[bool]:
+    """Whether a row has waited long enough.
 
     None waits longer than the longest delay: where more is left, the clock was ahead when the document came.
     """
-    now, due_at = datetime.now(UTC), tables.waiting_document.c.due_at
+    now = datetime.now(UTC)
     longest = 0.0
     for table in (tables.subscription, tables.former_subscription):
         delay = table.c.delay_seconds
@@ -121,13 +151,10 @@ def _subscriptions(
 ) -> tuple[Broker, list[_Delayed]]:
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
+    never = sa.literal(_NEVER, sa.BigInteger)
     asked = sa.union_all(
-        sa.select(
-            *(known[name] for name in SCHEMA.names), known.version, sa.literal(_NEVER, sa.BigInteger), known.endpoint
-        ).where(known.delay_seconds.is_not(None)),
-        sa.select(
-            *(former[name] for name in SCHEMA.names), former.version, former.until_version, former.endpoint
-        ).where(former.until_version > since),
+        sa.select(*(known.get(name, never) for name in _DELAYED.names)).where(known.delay_seconds.is_not(None)),
+        sa.select(*(former[name] for name in _DELAYED.names)).where(former.until_version > since),
     )
     broker, delayed = Broker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
@@ -137,68 +164,141 @@ def _subscriptions(
     return broker, delayed
 
 
-def _match(
-    store: Database, rows: Sequence[_Waiting], broker: Broker, delayed: Sequence[_Delayed], select: Select | None
-) -> PublishReport:
-    """Match some documents, and write what is found while they cease to wait: both or neither."""
-    waits = {row.document: row for row in rows}
-    document, told, faults = tables.document.c, tables.notification.c, tables.dead_letter.c
-    asked = sa.select(document.number, document.payload, document.stream, document.document_id)
-    with store.reading() as connection:
-        found = connection.execute(asked.where(document.number.in_(waits))).all()
-    names = {number: name for number, _, _, name in found}
-    report = broker.publish_many(Document(str(number), payload, stream or None) for number, payload, stream, _ in found)
-    table = tables.waiting_document
-    news: list[tuple[int, Notification]] = []
-    letters: list[tuple[int, DeadLetter]] = []
-    endpoints: dict[tuple[int, str], str | None] = {}
-    with store.writing() as connection:
-        # Those that somebody is about to delete stay: he and we would wait for each other.
-        here = sa.select(document.number).where(document.number.in_(waits))
-        free = connection.scalars(here.with_for_update(read=True, key_share=True, skip_locked=True)).all()
-        # Another process may have been faster with some of them.
-        taken = sa.delete(table).where(table.c.document.in_(free)).returning(table.c.document)
-        own = set(connection.scalars(taken))
-        # A subscription may have been matched at once, shortly before it got its delay.
-        pairs = sa.select(told.document, told.subscription_id).where(told.document.in_(own))
-        known = {(number, name) for number, name in connection.execute(pairs)}
-        unreadable = sa.select(faults.document).where(faults.document.in_(own), faults.subscription_id.is_(None))
-        refused = set(connection.scalars(unreadable))
-        for each in report.notifications:
-            number, subscription = int(each.document_id), delayed[int(each.subscription_id)]
-            pair = (number, subscription.subscription_id)
-            if number in own and pair not in known and _was_in_force(subscription, waits[number]):
-                known.add(pair)
-                endpoints[pair] = subscription.endpoint
-                news.append((number, Notification.of(names[number], subscription.subscription_id, each.result)))
-        if select is not None:
-            documents = {row.number: Document(row.document_id, row.payload, row.stream or None) for row in found}
-            news = _chosen(news, documents, select)
-        for letter in report.dead_letters:
-            number = int(letter.document_id or 0)
+class _Round:
+    """One pass over the waiting documents. Notifications of the `due` delays are logged, and the others held."""
+
+    def __init__(
+        self,
+        store: Database,
+        due: set[float],
+        select: Select | None,
+        settings: BrokerSettings | None,
+        result_copies_bytes: int | None,
+    ) -> None:
+        self._store, self._due, self._select, self._copies_bytes = store, due, select, result_copies_bytes
+        self.notifications: list[Notification] = []
+        self.letters: list[DeadLetter] = []
+        self.documents = 0
+        with store.reading() as connection:
+            self._numbers = connection.scalars(sa.select(_waiting.document).order_by(_waiting.document)).all()
+            since = connection.scalar(sa.select(sa.func.min(_waiting.first_version)))
+            self._broker, self._delayed = (
+                _subscriptions(connection, since or 0, settings) if self._numbers else (Broker(settings), [])
+            )
+        self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
+
+    @cached_property
+    def _by_id(self) -> dict[str, list[_Delayed]]:
+        found: dict[str, list[_Delayed]] = {}
+        for each in self._delayed:
+            found.setdefault(each.subscription_id, []).append(each)
+        return found
+
+    def match_all(self) -> None:
+        """Match the documents in their order, some in each transaction."""
+        for start in range(0, len(self._numbers), _DOCUMENTS):
+            self._match(self._numbers[start : start + _DOCUMENTS])
+
+    def release_due(self) -> None:
+        """Log what is still held of the delays that are due."""
+        with self._store.reading() as connection:
+            due = self._due | _due_delays(connection)
+            held = sa.select(_held.subscription_id, _held.delay_seconds).distinct()
+            names = (
+                sorted(name for name, delay in connection.execute(held) if delay in due)
+                if has_extras(connection)
+                else []
+            )
+        for start in range(0, len(names), _SUBSCRIPTIONS):
+            with self._store.writing() as connection:
+                self._log(connection, names[start : start + _SUBSCRIPTIONS])
+
+    def _match(self, numbers: Sequence[int]) -> None:
+        """Match some documents, and write what is found while they cease to wait: both or neither."""
+        asked = sa.select(tables.document, _waiting.first_version, _waiting.last_version).join(tables.waiting_document)
+        with self._store.reading() as connection:
+            documents = connection.execute(asked.where(_document.number.in_(numbers)).order_by(_document.number)).all()
+        report = self._broker.match_batch(
+            [each.payload for each in documents], streams=[each.stream or None for each in documents]
+        )
+        logged, faults = tables.notification.c, tables.dead_letter.c
+        with self._store.writing() as connection:
+            own = _take(connection, numbers)
+            flush(connection)
+            # A subscription may have been matched at once, shortly before it got its delay.
+            pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
+            known = {(number, name) for number, name in connection.execute(pairs)}
+            found: list[dict[str, Any]] = []
+            for document, places, results in zip(documents, report.ids(), report.results(), strict=True):
+                if document.number in own:
+                    recipients = self._recipients(document, places, results)
+                    new = [each for name, each in recipients.items() if (document.number, name) not in known]
+                    found += self._rows(connection, document, new)
+            can_hold = has_extras(connection)
+            due = {row["subscription_id"] for row in found if row["delay_seconds"] in self._due or not can_hold}
+            self._log(connection, due, [row for row in found if row["subscription_id"] in due])
+            if held := [row for row in found if row["subscription_id"] not in due]:
+                connection.execute(sa.insert(tables.held_notification), held)
+            unreadable = sa.select(faults.document).where(faults.document.in_(own), faults.subscription_id.is_(None))
+            reported = set(connection.scalars(unreadable))
+            letters = [each for each in self._letters(report.dead_letters(), documents, reported) if each[0] in own]
+            write_letters(connection, letters)
+        self.letters += (letter for _, letter in letters)
+        self.documents += len(own)
+
+    def _recipients(self, document: Any, places: Sequence[str], results: Mapping[str, str]) -> dict[str, _Recipient]:
+        """By id, the subscriptions to notify of a document; `places` are the broker's ids of those that match."""
+        matched: dict[str, _Recipient] = {}
+        for place in places:
+            if _was_in_force(subscription := self._delayed[int(place)], document):
+                matched.setdefault(subscription.subscription_id, (subscription, results.get(place)))
+        if self._select is None:
+            return matched
+        chosen = self._select(Document(document.document_id, document.payload, document.stream or None), list(matched))
+        for name in set(chosen).difference(matched):
+            matched.update((name, (each, None)) for each in self._by_id.get(name, ()) if _was_in_force(each, document))
+        return {name: matched[name] for name in chosen if name in matched}
+
+    def _rows(
+        self, connection: sa.Connection, document: Any, recipients: Sequence[_Recipient]
+    ) -> Iterator[dict[str, Any]]:
+        """Rows of `held_notification` for one document."""
+        number, name, stream = document.number, document.document_id, document.stream
+        rows: list[Row] = [
+            (number, name, each.subscription_id, result, self._ids.make(name, each.subscription_id, stream))
+            for each, result in recipients
+        ]
+        self._store.notification_ids.observe([(name, stream)] if rows and self._ids.warns else ())
+        received = min(document.received_at, datetime.now(UTC))
+        for row, (each, _) in zip(share_results(connection, rows, self._copies_bytes), recipients, strict=True):
+            terms = {"delay_seconds": each.delay_seconds, "due_at": received + timedelta(seconds=each.delay_seconds)}
+            yield dict(zip(COLUMNS, row, strict=True), endpoint=each.endpoint, **terms)
+
+    def _letters(
+        self, letters: Sequence[DeadLetter], documents: Sequence[Any], reported: set[int]
+    ) -> Iterator[tuple[int, DeadLetter]]:
+        for letter in letters:
+            document = documents[int(letter.document_id or 0)]
+            named = replace(letter, document_id=document.document_id)
             if letter.subscription_id is None:
-                if number in own - refused:
-                    letters.append((number, replace(letter, document_id=names[number])))
-                continue
-            subscription = delayed[int(letter.subscription_id)]
-            if number in own and _was_in_force(subscription, waits[number]):
-                given = replace(letter, document_id=names[number], subscription_id=subscription.subscription_id)
-                letters.append((number, given))
-        written = [(at, each.document_id, each.subscription_id, each.result, each.notification_id) for at, each in news]
-        append(connection, written, [endpoints[number, each.subscription_id] for number, each in news])
-        write_letters(connection, letters)
-    return PublishReport(tuple(each for _, each in news), tuple(each for _, each in letters), len(own))
+                if document.number not in reported:
+                    yield document.number, named
+            elif _was_in_force(subscription := self._delayed[int(letter.subscription_id)], document):
+                yield document.number, replace(named, subscription_id=subscription.subscription_id)
+
+    def _log(self, connection: sa.Connection, names: Collection[str], later: Sequence[Mapping[str, Any]] = ()) -> None:
+        rows = release(connection, names, [{name: row[name] for name in (*COLUMNS, "endpoint")} for row in later])
+        self.notifications += (Notification(**{name: row[name] for name in COLUMNS[1:]}) for row in rows)
 
 
-def _chosen(
-    news: Sequence[tuple[int, Notification]], documents: Mapping[int, Document], select: Select
-) -> list[tuple[int, Notification]]:
-    names: dict[int, list[str]] = {}
-    for number, each in news:
-        names.setdefault(number, []).append(each.subscription_id)
-    wanted = {number: set(select(documents[number], own)) for number, own in names.items()}
-    return [(number, each) for number, each in news if each.subscription_id in wanted[number]]
+def _take(connection: sa.Connection, numbers: Sequence[int]) -> set[int]:
+    """End the wait of documents; returns those with which no other process was faster."""
+    # Those that somebody is about to delete stay, to avoid a deadlock.
+    here = sa.select(_document.number).where(_document.number.in_(numbers))
+    free = connection.scalars(here.with_for_update(read=True, key_share=True, skip_locked=True)).all()
+    taken = sa.delete(tables.waiting_document).where(_waiting.document.in_(free)).returning(_waiting.document)
+    return set(connection.scalars(taken))
 
 
-def _was_in_force(subscription: _Delayed, row: _Waiting) -> bool:
-    return subscription.version <= row.last_version and subscription.until_version > row.first_version
+def _was_in_force(subscription: _Delayed, document: Any) -> bool:
+    return bool(subscription.version <= document.last_version and subscription.until_version > document.first_version)

@@ -397,11 +397,23 @@ DECLARE
     -- A transaction that has sent a NOTIFY cannot be prepared.
     notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
     earliest bigint;
+    queued bigint;
 BEGIN
     -- A process of Sardonyx that publishes has matched its documents already.
     IF current_setting('sardonyx.is_publishing', true) = 'yes'
         AND coalesce(current_setting('sardonyx.publishing_schema', true), '') IN ('', TG_TABLE_SCHEMA) THEN
         RETURN NULL;
+    END IF;
+    -- Notifications that the service has queued come first. At a stricter isolation level, taking them could fail.
+    IF current_setting('transaction_isolation') = 'read committed' THEN
+        FOR queued IN SELECT number FROM notification_batch ORDER BY number LOOP
+            WITH taken AS (DELETE FROM notification_batch WHERE number = queued RETURNING *)
+            INSERT INTO notification (document, document_id, subscription_id, endpoint)
+            SELECT t.document, d.document_id, i.id, (SELECT endpoint FROM subscription WHERE subscription_id = i.id)
+            FROM taken AS t JOIN document AS d ON d.number = t.document,
+                json_array_elements_text(t.subscription_ids::json) WITH ORDINALITY AS i (id, place)
+            ORDER BY i.place;
+        END LOOP;
     END IF;
     SELECT least(m.version, s.version) INTO earliest FROM store AS s, matching_state AS m;
     FOR part IN

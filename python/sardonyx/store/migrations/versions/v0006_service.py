@@ -16,6 +16,9 @@ def upgrade() -> None:
     _add_secret_expiry()
     _add_document_aliases()
     _upgrade_sources()
+    _add_notification_tables()
+    if op.get_bind().dialect.name == "postgresql":
+        op.execute(_COPY_PRIVILEGES)
 
 
 def _add_secret_expiry() -> None:
@@ -37,3 +40,55 @@ def _add_document_aliases() -> None:
 def _upgrade_sources() -> None:
     op.add_column("source", sa.Column("repairs", sa.Text))
     remove_feed_credentials(op.get_bind())
+
+
+def _add_notification_tables() -> None:
+    """Held notifications, shared results and derived documents."""
+
+    def texts(*names: str, nullable: bool = False) -> list[sa.Column[str]]:
+        return [sa.Column(name, sa.Text, nullable=nullable) for name in names]
+
+    def create(name: str, key: list[str], indexed: list[str], *columns: sa.schema.SchemaItem) -> None:
+        op.create_table(
+            name,
+            sa.Column("document", NUMBER, nullable=False),
+            *columns,
+            sa.PrimaryKeyConstraint(*key, name=f"{name}_pkey"),
+            sa.ForeignKeyConstraint(["document"], ["document.number"], f"{name}_document_fkey", ondelete="CASCADE"),
+        )
+        for column in indexed:
+            op.create_index(f"{name}_{column}", name, [column])
+
+    create(
+        "sardonyx_held_notification",
+        ["document", "subscription_id"],
+        ["subscription_id", "due_at"],
+        *texts("subscription_id", "document_id"),
+        *texts("result", "notification_id", "endpoint", nullable=True),
+        sa.Column("delay_seconds", sa.Double, nullable=False),
+        sa.Column("due_at", sa.DateTime(timezone=True), nullable=False),
+    )
+    create("sardonyx_shared_result", ["document", "digest"], [], *texts("digest", "notifications", "result"))
+    payload = sa.Column("payload", sa.LargeBinary, nullable=False)
+    create("sardonyx_derived_document", ["document_id"], ["document"], *texts("document_id", "stream"), payload)
+
+
+# Roles keep working: a new table gets the privileges of the one that it extends.
+# Under row-level security a privilege is for some rows only, and is not copied.
+_COPY_PRIVILEGES = """
+DO $$ DECLARE
+    granted record;
+BEGIN
+    FOR granted IN
+        SELECT t.name, a.privilege_type, coalesce(CAST(CAST(nullif(a.grantee, 0) AS regrole) AS text), 'PUBLIC') AS role
+        FROM (
+            VALUES ('sardonyx_held_notification', 'waiting_document'), ('sardonyx_held_notification', 'notification'),
+                ('sardonyx_shared_result', 'notification'), ('sardonyx_derived_document', 'notification'),
+                ('sardonyx_document_alias', 'document')
+        ) AS t (name, model)
+        JOIN pg_class AS c ON c.oid = to_regclass(t.model) AND NOT c.relrowsecurity, aclexplode(c.relacl) AS a
+    LOOP
+        EXECUTE 'GRANT ' || granted.privilege_type || ' ON ' || granted.name || ' TO ' || granted.role;
+    END LOOP;
+END $$
+"""
