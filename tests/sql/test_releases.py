@@ -126,6 +126,15 @@ def test_a_writer_that_may_not_migrate(installed: str) -> None:
         Store(installed).close()
 
 
+def test_nothing_is_held_that_the_installed_function_would_miss(installed: str) -> None:
+    """Until `install` is run again, the shortest delay serves all."""
+    with Store(installed) as store:
+        for name, delay in (("quick", timedelta(microseconds=1)), ("slow", timedelta(days=1))):
+            store.register_many([(name, "/memo")], delay=delay)
+        store.publish([Document("memo", "<memo/>")], store.broker())
+        assert {"quick", "slow"} <= {each.subscription_id for each in match_waiting(store)}
+
+
 def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> None:
     """Until it is installed again, its functions take the key of `public`; `update` has to wait for them."""
     sql(installed, "ALTER SCHEMA public RENAME TO own", "ALTER FUNCTION own.publish_document SET search_path = own")

@@ -160,7 +160,8 @@ def test_postgresql_alone_leaves_them(postgresql_store: Store, matches: Callable
     update(store)
     insert(store, [Document("3", "<a/>")])
     store.publish([Document("4", "<a/>")], store.broker())
-    assert len(told(store)) == 2 + 2 + 2 + 2
+    # Before the last document, "becomes-now" gets the two that waited for it.
+    assert len(told(store)) == 2 + 2 + 2 + 2 + 2
     matches(store)
     every = ("now", "late", "becomes-now", "becomes-late")
     assert told(store) == {(document, name): 1 for document in "1234" for name in every}
@@ -170,6 +171,19 @@ def test_postgresql_alone_leaves_them(postgresql_store: Store, matches: Callable
         assert sorted(connection.scalars(asked.where(notification.subscription_id == "late"))) == list("1234")
         # It was replaced after the first document, by one that is delivered nowhere.
         assert "1" in connection.scalars(asked.where(notification.subscription_id == "becomes-now")).all()
+
+
+def test_postgresql_alone_gives_each_delay_its_time(postgresql_store: Store) -> None:
+    """When the oldest notification of a delay is due, all of that delay come."""
+    store = postgresql_store
+    store.register_many([("quick", "/a")], delay=SOON)
+    store.register_many([("slow", "/a")], delay=timedelta(hours=1))
+    install(store)
+    insert(store, [Document("1", "<a/>"), Document("2", "<a/>")])
+    assert (make(store), make(store), list(told(store))) == (2, 0, [("1", "quick"), ("2", "quick")])
+    with store.writing() as connection:
+        connection.execute(sa.update(tables.held_notification).filter_by(document_id="1").values(due_at=sa.func.now()))
+    assert (make(store), list(told(store))[2:]) == (2, [("1", "slow"), ("2", "slow")])
 
 
 def test_what_cannot_wait_is_refused(store: Store) -> None:

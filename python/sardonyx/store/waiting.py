@@ -234,7 +234,7 @@ class _Round:
                     recipients = self._recipients(document, places, results)
                     new = [each for name, each in recipients.items() if (document.number, name) not in known]
                     found += self._rows(connection, document, new)
-            can_hold = has_extras(connection)
+            can_hold = _can_hold(connection)
             due = {row["subscription_id"] for row in found if row["delay_seconds"] in self._due or not can_hold}
             self._log(connection, due, [row for row in found if row["subscription_id"] in due])
             if held := [row for row in found if row["subscription_id"] not in due]:
@@ -289,6 +289,16 @@ class _Round:
     def _log(self, connection: sa.Connection, names: Collection[str], later: Sequence[Mapping[str, Any]] = ()) -> None:
         rows = release(connection, names, [{name: row[name] for name in (*COLUMNS, "endpoint")} for row in later])
         self.notifications += (Notification(**{name: row[name] for name in COLUMNS[1:]}) for row in rows)
+
+
+def _can_hold(connection: sa.Connection) -> bool:
+    """False also beside the SQL function `match_waiting` of an earlier release, which would never log what is held."""
+    if connection.dialect.name == "postgresql":
+        own = "SELECT pg_get_functiondef(to_regprocedure(quote_ident(current_schema()) || '.match_waiting()'))"
+        source = connection.exec_driver_sql(own).scalar() or ""
+        if tables.waiting_document.name in source and tables.held_notification.name not in source:
+            return False
+    return has_extras(connection)
 
 
 def _take(connection: sa.Connection, numbers: Sequence[int]) -> set[int]:

@@ -147,10 +147,10 @@ $$;
 
 -- The subscriptions with a delay, as they are now and, with negative numbers, as they were.
 CREATE OR REPLACE VIEW delayed_subscription AS
-SELECT number, subscription_id, version, 9223372036854775807 AS until_version, endpoint
+SELECT number, subscription_id, version, 9223372036854775807 AS until_version, endpoint, delay_seconds
 FROM subscription WHERE delay_seconds IS NOT NULL
 UNION ALL
-SELECT -number, subscription_id, version, until_version, endpoint FROM former_subscription;
+SELECT -number, subscription_id, version, until_version, endpoint, delay_seconds FROM former_subscription;
 
 -- The nodes of a document: where they lie, and their string-values. Of one that cannot be read it has a row with the
 -- kind of the fault and, as value, what is wrong.
@@ -461,20 +461,23 @@ BEGIN
 END
 $$;
 
--- Makes the notifications of subscriptions with a delay, for all documents since the last time, as soon as the first of
--- them is due; returns how many. Call it again and again, by cron or pg_cron for example.
+-- Makes the notifications of subscriptions whose delay is over, for all documents since their last time; returns how
+-- many. Call it again and again, by cron or pg_cron for example.
 CREATE OR REPLACE FUNCTION match_waiting() RETURNS bigint LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET jit = off
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 DECLARE
     part bigint[];
-    told bigint;
+    due double precision[];
     -- A transaction that has sent a NOTIFY cannot be prepared.
     notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
     total bigint := 0;
 BEGIN
-    IF NOT EXISTS (SELECT 1 FROM waiting_document WHERE due_at <= clock_timestamp()) THEN
+    due := ARRAY(SELECT DISTINCT delay_seconds FROM sardonyx_held_notification WHERE due_at <= (SELECT clock_timestamp()));
+    IF EXISTS (SELECT 1 FROM waiting_document WHERE due_at <= clock_timestamp()) THEN
+        due := due || (SELECT min(delay_seconds) FROM delayed_subscription);
+    ELSIF cardinality(due) = 0 THEN
         RETURN 0;
     END IF;
     FOR part IN
@@ -493,7 +496,7 @@ BEGIN
         ) AS i GROUP BY i.part ORDER BY i.part
     LOOP
         WITH found AS MATERIALIZED (
-            SELECT m.document, m.kind, m.message, s.subscription_id, s.version, s.endpoint
+            SELECT m.document, m.kind, m.message, s.subscription_id, s.version, s.endpoint, s.delay_seconds
             FROM matching_subscriptions(part, true, false) AS m
             CROSS JOIN LATERAL (SELECT * FROM waiting_document AS k WHERE k.document = m.document OFFSET 0) AS w
             LEFT JOIN LATERAL (SELECT * FROM delayed_subscription AS k WHERE k.number = m.number OFFSET 0) AS s ON true
@@ -506,26 +509,40 @@ BEGIN
                 SELECT 1 FROM dead_letter AS k
                 WHERE k.document = f.document AND k.subscription_id IS NOT DISTINCT FROM f.subscription_id
             )
-        ), notified AS (
-            INSERT INTO notification (document, document_id, subscription_id, endpoint)
-            SELECT DISTINCT ON (f.document, f.subscription_id) f.document, d.document_id, f.subscription_id, f.endpoint
-            FROM found AS f
-            CROSS JOIN LATERAL (SELECT k.document_id FROM document AS k WHERE k.number = f.document OFFSET 0) AS d
-            -- A subscription may have been matched at once, shortly before it got its delay.
-            WHERE f.kind IS NULL AND NOT EXISTS (
-                SELECT 1 FROM notification AS k
-                WHERE k.document = f.document AND k.subscription_id = f.subscription_id
-            )
-            ORDER BY f.document, f.subscription_id, f.version
-            RETURNING document
-        ), news AS (
-            SELECT n.document, count(*) AS number FROM notified AS n GROUP BY n.document
         )
-        SELECT sum(n.number + CASE WHEN notifies THEN 0 * length(pg_notify(:channel, n.document::text)::text) ELSE 0 END)
-        INTO told FROM news AS n;
-        total := total + coalesce(told, 0);
+        INSERT INTO sardonyx_held_notification (document, document_id, subscription_id, endpoint, delay_seconds, due_at)
+        SELECT DISTINCT ON (f.document, f.subscription_id) f.document, d.document_id, f.subscription_id, f.endpoint,
+            f.delay_seconds, least(d.received_at, now()) + make_interval(secs => f.delay_seconds)
+        FROM found AS f CROSS JOIN LATERAL (
+            SELECT k.document_id, k.received_at FROM document AS k WHERE k.number = f.document OFFSET 0
+        ) AS d
+        -- A subscription may have been matched at once, shortly before it got its delay.
+        WHERE f.kind IS NULL AND NOT EXISTS (
+            SELECT 1 FROM notification AS k WHERE k.document = f.document AND k.subscription_id = f.subscription_id
+        )
+        ORDER BY f.document, f.subscription_id, f.version;
         DELETE FROM waiting_document WHERE document = ANY (part);
     END LOOP;
+    due := due || ARRAY(SELECT DISTINCT delay_seconds FROM sardonyx_held_notification WHERE due_at <= now());
+    WITH free AS (
+        -- As above, rows that another transaction is about to delete stay.
+        SELECT h.ctid AS place FROM sardonyx_held_notification AS h CROSS JOIN LATERAL (
+            SELECT FROM document AS o WHERE o.number = h.document OFFSET 0 FOR KEY SHARE SKIP LOCKED
+        ) AS d
+        WHERE h.subscription_id = ANY (ARRAY(
+            SELECT DISTINCT subscription_id FROM sardonyx_held_notification WHERE delay_seconds = ANY (due)
+        ))
+    ), taken AS (
+        DELETE FROM sardonyx_held_notification WHERE ctid = ANY (ARRAY(SELECT place FROM free)) RETURNING *
+    ), notified AS (
+        INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
+        SELECT document, document_id, subscription_id, result, notification_id, endpoint
+        FROM taken ORDER BY document, subscription_id
+        RETURNING document
+    )
+    SELECT coalesce(sum(
+        n.number + CASE WHEN notifies THEN 0 * length(pg_notify(:channel, n.document::text)::text) ELSE 0 END
+    ), 0) INTO total FROM (SELECT document, count(*) AS number FROM notified GROUP BY document) AS n;
     -- Somebody may be matching a document right now that will wait for former subscriptions: these stay for a day.
     DELETE FROM former_subscription WHERE changed_at < now() - interval '1 day' AND until_version <= coalesce(
         (SELECT min(first_version) FROM waiting_document), 9223372036854775807
