@@ -291,7 +291,7 @@ class Trial:
                     answer.follows = None if earlier is None else earlier.document.document_id
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
-            answer.conditions = conditions_of(text, draft.namespaces or (profile.namespaces if profile else None))
+            answer.conditions = conditions_of(text, draft.namespaces or (profile.prefixes() if profile else None))
         answer.lines, answer.left_out = lines(text, found)
         return answer
 

@@ -90,7 +90,7 @@ class ContentsReader:
             documents = documents_of(self._service, self._stream, decoded, name + suffix)
             contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
             for each in documents:
-                contents.documents[fingerprint(payload if contents.is_document else each.payload)] = each
+                contents.documents[fingerprint(payload if contents.is_document else each.payload or b"")] = each
 
         if container_format(response.payload[:512]) is None:
             add(response.payload, "", response.headers.get("Content-Type"))
