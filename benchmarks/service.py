@@ -38,10 +38,10 @@ def _document(number: int) -> bytes:
 class ServiceProcess:
     """The service as a process of its own."""
 
-    def __init__(self, folder: Path, python: str) -> None:
+    def __init__(self, folder: Path, python: str, **settings: Any) -> None:
         config = folder / "service.yaml"
         config.write_text(
-            yaml.safe_dump({"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"]})
+            yaml.safe_dump({"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"], **settings})
         )
         began = time.perf_counter()
         command = [python, "-m", "sardonyx", "serve", "--config", str(config)]
