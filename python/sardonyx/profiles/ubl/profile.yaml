@@ -5,9 +5,9 @@ namespaces:
   ubl: urn:oasis:names:specification:ubl:schema:xsd:*
   cac: urn:oasis:names:specification:ubl:schema:xsd:CommonAggregateComponents-2
   cbc: urn:oasis:names:specification:ubl:schema:xsd:CommonBasicComponents-2
-  rsm: urn:un:unece:uncefact:data:standard:CrossIndustryInvoice:*
-  ram: urn:un:unece:uncefact:data:standard:ReusableAggregateBusinessInformationEntity:*
-  udt: urn:un:unece:uncefact:data:standard:UnqualifiedDataType:*
+  rsm: urn:un:unece:uncefact:data:standard:CrossIndustryInvoice:100
+  ram: urn:un:unece:uncefact:data:standard:ReusableAggregateBusinessInformationEntity:100
+  udt: urn:un:unece:uncefact:data:standard:UnqualifiedDataType:100
 
 document:
   root: /ubl:* | /rsm:CrossIndustryInvoice
