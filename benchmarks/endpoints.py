@@ -40,16 +40,21 @@ class _Installation:
             if self.service.cpu_seconds() - before < 0.015:
                 return self.service.cpu_seconds()
 
-    async def cpu_ms(self, work: _Work, seconds: float) -> float:
-        """CPU time per call of `work`, which is repeated for at least `seconds` of CPU time."""
-        before, calls = self.service.cpu_seconds(), 0
-        while self.service.cpu_seconds() - before < seconds:
-            await work(self)
-            calls += 1
-        return (await self.cpu_when_idle() - before) * 1000 / calls
-
 
 _Work = Callable[[_Installation], Awaitable[object]]
+
+
+async def _interleaved_ms(running: Sequence[_Installation], work: _Work, seconds: float) -> list[float]:
+    """CPU time per call of `work` on each installation. They alternate call by call, each for `seconds` of CPU time."""
+    before = {each: each.service.cpu_seconds() for each in running}
+    calls, times = 0, dict[_Installation, float]()
+    while unfinished := [each for each in running if each not in times]:
+        calls += 1
+        for each in unfinished:
+            await work(each)
+            if each.service.cpu_seconds() - before[each] >= seconds:
+                times[each] = (await each.cpu_when_idle() - before[each]) * 1000 / calls
+    return [times[each] for each in running]
 
 
 def _add_customers(folder: Path, url: str) -> None:
@@ -80,7 +85,7 @@ async def measure(folder: Path, pythons: Sequence[str], customers: int, rounds: 
         return [_Installation(*await stack.enter_async_context(serving(*home))) for home in homes.items()]
 
     async def compare(name: str, work: _Work, bar: float | None = None, times: int = rounds) -> None:
-        report(name, [[await each.cpu_ms(work, seconds) for each in running] for _ in range(times)], bar)
+        report(name, [await _interleaved_ms(running, work, seconds) for _ in range(times)], bar)
 
     def publish(each: _Installation) -> Awaitable[float]:
         return each.load.publish(b"<a to='0'/>")

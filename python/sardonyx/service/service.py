@@ -8,6 +8,7 @@ import hashlib
 import logging
 import os
 import shutil
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict, replace
 from datetime import datetime, timedelta
@@ -121,6 +122,7 @@ class Service(Queries):
             self._copies_bytes,
         )
         self.open_streams = 0
+        self._free, self._free_until = 0, 0.0
         self.changing_endpoints = asyncio.Lock()
         self._counting = asyncio.Lock()
         self._claim: Claim | None = None
@@ -238,8 +240,10 @@ class Service(Queries):
             raise OSError(errno.ENOSPC, f"the disk of {self.settings.data} is nearly full")
 
     def free_bytes(self) -> int:
-        """Room on the disk of the data folder."""
-        return shutil.disk_usage(self.settings.data).free
+        """Free space on the disk of the data folder, at most 20 ms old: every publish request asks."""
+        if (now := time.monotonic()) >= self._free_until:
+            self._free, self._free_until = shutil.disk_usage(self.settings.data).free, now + 0.02
+        return self._free
 
     def register(
         self, subscription: Subscription, wishes: Wishes | None = None, delay: timedelta | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -25,15 +26,17 @@ class Metrics:
         self._streams = set(streams)
         self.registry = CollectorRegistry()
         self.registry.register(_State(queries, broker))
-        self._documents = Counter(
+        documents = Counter(
             "sardonyx_documents", "Documents by what became of them.", ["stream", "outcome"], registry=self.registry
         )
-        self._unrecognised = Counter(
+        unrecognised = Counter(
             "sardonyx_documents_unrecognised",
             "Accepted documents that their stream's profile does not recognise.",
             ["stream"],
             registry=self.registry,
         )
+        # Looking up labels costs more than counting.
+        self._documents, self._unrecognised = cache(documents.labels), cache(unrecognised.labels)
         self._notifications = Counter("sardonyx_notifications", "Notifications made.", registry=self.registry)
         self._attempts = Counter(
             "sardonyx_delivery_attempts", "Requests to endpoints.", ["outcome"], registry=self.registry
@@ -55,10 +58,10 @@ class Metrics:
         for each in published:
             stream = each.stream if each.stream in self._streams else "other"
             outcome = "duplicate" if each.is_duplicate else "accepted" if each.refused is None else each.refused.kind
-            self._documents.labels(stream, outcome).inc()
+            self._documents(stream, outcome).inc()
             if outcome == "accepted":
                 self._notifications.inc(len(each.subscriptions))
-                self._unrecognised.labels(stream).inc(each.warning is not None)
+                self._unrecognised(stream).inc(each.warning is not None)
 
     def answered(self, answer: Answer) -> None:
         """Count a request to an endpoint."""
