@@ -1,10 +1,12 @@
 """Writes the pages of docs/ that are made from the code: cli.md, settings.md with its JSON schema, api.md and
-spark-api.md, the table of fields in subscriptions.md, the list of decisions, and the plot of the benchmarks.
+spark-api.md, service-settings.md and http-api.md, the table of fields in subscriptions.md,
+the list of decisions, and the plot of the benchmarks.
 
 python docs/generate.py            write them
 python docs/generate.py --check    say which are out of date, and fail if any is
 """
 
+import asyncio
 import dataclasses
 import html
 import inspect
@@ -12,11 +14,12 @@ import json
 import math
 import re
 import sys
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Iterator, Mapping
 from datetime import timedelta
 from pathlib import Path
 from types import ModuleType
-from typing import Any, get_args
+from typing import Any, get_args, get_origin
 
 import click
 
@@ -119,6 +122,96 @@ def pipeline_settings() -> Iterator[str]:
     yield from tables((SiteSettings, ""))
 
 
+SERVICE_SETTINGS = """\
+The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of `sardonyx.service.ServiceSettings`.
+[The service](service.md#settings) has an example. `broker` takes the [settings of matching](settings.md).
+"""
+
+
+def service_settings_page() -> str:
+    """docs/service-settings.md."""
+    from sardonyx.service import settings
+
+    parts = [f"# Service settings\n\n{NOTE}\n{SERVICE_SETTINGS}"]
+    sections: list[tuple[type[Settings], str]] = [(settings.ServiceSettings, "")]
+    for cls, prefix in sections:
+        parts += [f"## `{prefix[:-1]}`\n" if prefix else "## Top level\n", *tables((cls, prefix))]
+        for name, item in cls.model_fields.items():
+            step = {tuple: "[]", Mapping: ".NAME"}.get(get_origin(item.annotation), "")
+            sections.extend(
+                (inner, f"{prefix}{name}{step}.")
+                for inner in (item.annotation, *get_args(item.annotation))
+                if isinstance(inner, type) and issubclass(inner, Settings) and inner is not BrokerSettings
+            )
+    return "\n".join(parts)
+
+
+HTTP_API = """\
+Send an [API key](service.md#api-keys) with the route's scope as `Authorization: Bearer KEY`. Every `GET` route also
+takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](service.md#limits). `GET /v1/openapi.json` returns
+this reference as OpenAPI.
+"""
+
+
+def http_api_page() -> str:
+    """docs/http-api.md."""
+    from sardonyx.service import Service, ServiceSettings, create_app
+    from sardonyx.service.access.keys import needed
+
+    with tempfile.TemporaryDirectory() as folder:
+        service = Service(ServiceSettings(data=Path(folder)))
+        openapi = create_app(service).openapi()
+        asyncio.run(service.close())
+    parts = [f"# HTTP API\n\n{NOTE}\n{HTTP_API}"]
+    for path, operations in openapi["paths"].items():
+        for method, operation in operations.items():
+            if (heading := f"## {operation['tags'][0].capitalize()}\n") not in parts:
+                parts.append(heading)
+            facts = [f"Scope: `{needed(method.upper(), path)}`"]
+            if "requestBody" in operation:
+                facts.append(f"Body: {content_of(operation['requestBody'])}")
+            facts += [f"{code}: {content_of(each)}" for code, each in operation["responses"].items() if code < "400"]
+            parts.append(f"### `{method.upper()} {path}`\n\n{operation['description']}\n\n{'. '.join(facts)}.\n")
+            given = [each for each in operation.get("parameters", ()) if each["in"] != "path"]
+            fields = {each["name"] + (":" if each["in"] == "header" else ""): each["schema"] for each in given}
+            parts += field_table("parameter or header", fields, [each["name"] for each in given if each["required"]])
+    parts.append("## Schemas\n")
+    for name, schema in sorted(openapi["components"]["schemas"].items()):
+        parts += [f"### {name}\n", *field_table("field", schema["properties"], schema.get("required", []))]
+    return "\n".join(parts)
+
+
+def content_of(body: dict[str, Any]) -> str:
+    """The schema or media types of an OpenAPI request or response."""
+    content = body.get("content", {}).items()
+    kinds = [type_of(each["schema"]) if kind == "application/json" else f"`{kind}`" for kind, each in content]
+    return " or ".join(kinds) or "no body"
+
+
+def type_of(schema: dict[str, Any]) -> str:
+    """A JSON schema in a few words."""
+    if name := schema.get("$ref", "").rpartition("/")[2]:
+        return f"[{name}](#{name.lower()})"
+    if options := [*map(type_of, schema.get("anyOf", ())), *(f"`{value}`" for value in schema.get("enum", ()))]:
+        return " or ".join(options)
+    if "items" in schema:
+        return f"list of {type_of(schema['items'])}"
+    kind = str(schema.get("format", schema.get("type", "any")))
+    return f"{kind} up to {schema['maximum']:,.0f}" if "maximum" in schema else kind
+
+
+def field_table(title: str, fields: dict[str, Any], required: list[str]) -> list[str]:
+    """The lines of a table of JSON schemas by name; none if there are no fields."""
+    rows = []
+    for name, schema in fields.items():
+        default = "required" if name in required else ""
+        if schema.get("default") is not None:
+            default = f"`{json.dumps(schema['default'])}`"
+        rows.append(f"| `{name}` | {type_of(schema)} | {default} | {schema.get('description', '')} |")
+    return [f"| {title} | type | default | meaning |\n|---|---|---|---|", *rows, ""] if rows else []
+
+
 def tables(*classes: tuple[type[Settings], str]) -> Iterator[str]:
     """A table for each class of settings, whose names get a prefix."""
     for cls, prefix in classes:
@@ -127,8 +220,8 @@ def tables(*classes: tuple[type[Settings], str]) -> Iterator[str]:
             value = None if item.is_required() else item.get_default(call_default_factory=True)
             default = "required" if item.is_required() else f"`{type(value).__name__}()`"
             if not item.is_required() and not isinstance(value, Settings):
-                default = "" if value in (None, {}) else str(value)
-            yield f"| `{prefix}{name}` | {default} | {item.description} |"
+                default = "" if value in (None, {}, ()) else str(value)
+            yield f"| `{prefix}{item.alias or name}` | {default} | {item.description} |"
         yield ""
 
 
@@ -305,6 +398,8 @@ PAGES = {
     "cli.md": cli_page,
     "settings.md": settings_page,
     "settings.schema.json": settings_schema,
+    "service-settings.md": service_settings_page,
+    "http-api.md": http_api_page,
     "subscriptions.md": subscriptions_page,
     "api.md": api_page,
     "spark-api.md": spark_api_page,
