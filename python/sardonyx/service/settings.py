@@ -118,7 +118,9 @@ class RequestLimits(Settings, frozen=True):
         default=250_000, ge=0, description="Invalid or duplicate rows of an import; beyond it, nothing is registered."
     )
     buffered_bytes: int = Field(
-        default=256 * 2**20, ge=1, description="Memory for the bodies of all requests in progress; beyond it, 429."
+        default=512 * 2**20,
+        ge=1,
+        description="Bodies of all requests in progress; beyond it, 429. JSON and forms count 48 times their size.",
     )
     backtest_bytes: int = Field(
         default=256 * 2**20, ge=1, description="Stored bytes that a backtest reads, per 1,000 documents requested."

@@ -86,8 +86,13 @@ class Database:
 
         On SQLite only one can write. Threads that share the store take turns in the order in which they came.
         """
-        with self._turns, self.engine.connect() as connection, connection.begin():
-            yield connection
+        with self._turns, self.engine.connect() as connection:
+            info = connection.info
+            with connection.begin():
+                yield connection
+            # Drivers keep a copy of large parameters for as long as the connection lives.
+            if info.pop("has_large_parameters", False):
+                connection.invalidate()
 
     @contextmanager
     def reading(self) -> Iterator[sa.Connection]:

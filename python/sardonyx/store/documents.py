@@ -14,6 +14,7 @@ from sardonyx.store import tables
 LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
 
+_LARGE_BYTES = 8 * 1024 * 1024
 _ENCODING = re.compile(
     r"""\A(\ufeff?<\?xml\s[^>]*?)\s+encoding\s*=\s*(?!["']utf-8["'])("[^"]*"|'[^']*')""", re.IGNORECASE
 )
@@ -102,6 +103,8 @@ def write_documents(
         }
         for document in documents
     ]
+    if any(len(document.payload or b"") > _LARGE_BYTES for document in documents):
+        connection.info["has_large_parameters"] = True  # for `Database.writing`
     written = connection.execute(_INSERT_DOCUMENT[connection.dialect.name], rows)
     numbers = {name: number for number, name in written}
     repeated, differing = {}, []

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from sardonyx.broker import Broker
-from sardonyx.errors import SardonyxError
+from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
+from sardonyx.system.memory import release_memory
 
 _FEW = 32
 """So many documents are matched faster one by one than as a batch."""
@@ -53,15 +53,22 @@ class BrokerMatcher:
             return Matches.of(broker.publish_many(documents))
         found = Matches()
         for document in documents if len(documents) <= _FEW and not self._careful_calls else ():
-            with suppress(SardonyxError):  # a batch reports errors by subscription
+            try:
                 pairs = broker.results(document)
+            except LimitError as error:  # too costly to parse again
+                release_memory()
+                found.ids[document.document_id], found.results[document.document_id] = [], {}
+                found.letters = [*found.letters, DeadLetter.of(error)]
+            except SardonyxError:
+                continue  # a batch reports errors by subscription
+            else:
                 found.ids[document.document_id] = [name for name, _ in pairs]
                 found.results[document.document_id] = {name: result for name, result in pairs if result is not None}
         if rest := [document for document in documents if document.document_id not in found.ids]:
             names, report = [document.document_id for document in rest], broker.match_batch(rest)
             found.ids.update(zip(names, report.ids(), strict=True))
             found.results.update(zip(names, report.results(), strict=True))
-            found.letters = report.dead_letters(names)
+            found.letters = [*found.letters, *report.dead_letters(names)]
         is_failing = any(letter.subscription_id is not None for letter in found.letters)
         self._careful_calls = _CAREFUL_CALLS if is_failing else max(self._careful_calls - 1, 0)
         return found

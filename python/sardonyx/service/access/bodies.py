@@ -41,19 +41,21 @@ class MemoryBudget:
         self.limit = limit
         self.used = 0
         self.lock = threading.Lock()
+        self.large_request = asyncio.Lock()
+        """Held while a request needs far more than its reservation, for the trees of large documents."""
 
 
 class Reservation:
     """One request's share of a `MemoryBudget`. Thread-safe."""
 
     def __init__(self, budget: MemoryBudget) -> None:
-        self._budget = budget
+        self.budget = budget
         self._size = 0
         self._is_released = False
 
     def add(self, size: int) -> None:
         """Reserve more bytes. Raises `Problem` (429) if other requests leave no room."""
-        budget = self._budget
+        budget = self.budget
         with budget.lock:
             # A request may exceed the budget if it is nearly alone: a retry could never succeed.
             is_crowded = budget.used - self._size > budget.limit // 16
@@ -65,8 +67,8 @@ class Reservation:
 
     def release(self) -> None:
         """Return everything to the budget. Call it once."""
-        with self._budget.lock:
-            self._budget.used -= self._size
+        with self.budget.lock:
+            self.budget.used -= self._size
             self._is_released = True
 
 

@@ -27,8 +27,8 @@ _SIGN_IN = """<!doctype html><html lang="en"><meta charset="utf-8"><title>Sign i
 <meta name="viewport" content="width=device-width"><link rel="stylesheet" href="{root}/static/console.css">
 <main><h1>Sign in</h1><p>Open the link that <code>sardonyx serve</code> printed when it started. It works once. For
 another, press <b>Sign in with another browser</b> at the end of any page where you are signed in.</p></main></html>"""
-_PARSED_WEIGHT = 24
-"""Parsed JSON takes up to this many times the memory of its text."""
+_PARSED_WEIGHT = 48
+"""Parsed JSON takes up to 24 times the memory of its text, and may fill half of the budget."""
 
 
 class _AnyText(PathConvertor):

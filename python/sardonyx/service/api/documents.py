@@ -52,11 +52,11 @@ def fields_of(published: Published) -> dict[str, Any]:
 
 async def publish_upload(service: Service, upload: Upload) -> Response:
     """Publish the documents of a request in one transaction. Raises `Problem`."""
-    await upload.read()
-    documents = [document for item in upload.items for document in item]
-    # Archives and envelopes have no order of their own: an alert goes before its cancellation.
-    order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
-    published = await service.publish_many([documents[at] for at in order]) if documents else []
+    async with upload.read():
+        documents = [document for item in upload.items for document in item]
+        # Archives and envelopes have no order of their own: an alert goes before its cancellation.
+        order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
+        published = await service.publish_many([documents[at] for at in order]) if documents else []
     by_position = dict(zip(order, published, strict=True))
     results = (_result(by_position[at]) for at in range(len(documents)))
     responses = [_summary([next(results) for _ in item]) for item in upload.items]

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from io import BytesIO
+from tempfile import SpooledTemporaryFile
 
 from starlette.requests import Request
 
@@ -26,13 +27,14 @@ from sardonyx.service.service import Service
 from sardonyx.settings import Limits
 from sardonyx.store.documents import as_bytes, is_storable
 from sardonyx.store.history import payload_of
+from sardonyx.system.memory import release_memory
 
 __all__ = ["Upload"]
 
 _INLINE_BYTES = 64 * 1024
 _LARGE_BYTES = 1024 * 1024
-_LARGE_UPLOADS = ThreadPoolExecutor(1, "sardonyx-uploads")
-"""Unpacking and parsing take several times the size of a body, so large ones take turns."""
+"""A tree takes up to 12 times the size of its text, so larger bodies are parsed and published one at a time."""
+_HUGE_BYTES = 8 * 1024 * 1024
 _DOCUMENT_OVERHEAD_BYTES = 2048
 _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
 
@@ -56,21 +58,57 @@ class Upload:
         self.members: list[str] = []
         """The path of each item in its archive."""
 
-    async def read(self) -> None:
-        """Receive the body and fill `items`. Raises `Problem` if it exceeds a limit or cannot be unpacked."""
-        with BytesIO() as buffer:  # `request.body()` would hold the body twice
-            async for chunk in self._request.stream():
-                buffer.write(chunk)
-            body = buffer.getvalue()
-        is_packed = container_format(body[:HEAD_BYTES]) is not None
-        is_small_put = self._document_id is not None and len(body) <= _INLINE_BYTES and not is_packed
-        if is_small_put and not self._service.intake.may_be_envelope(self._stream, body):
-            self._split(body, is_packed)
-        else:
-            executor = _LARGE_UPLOADS if is_packed or len(body) > _LARGE_BYTES else None
-            await asyncio.get_running_loop().run_in_executor(executor, self._split, body, is_packed)
+    @asynccontextmanager
+    async def read(self) -> AsyncIterator[None]:
+        """Receive the body and fill `items`, to be published inside the context.
 
-    def _split(self, body: bytes, is_packed: bool) -> None:
+        Raises `Problem` if the body exceeds a limit or cannot be unpacked.
+        """
+        chunks = self._request.stream()
+        with BytesIO() as buffer:
+            async for chunk in chunks:
+                buffer.write(chunk)
+                if buffer.tell() > _LARGE_BYTES:
+                    break
+            body = buffer.getvalue()
+        if len(body) > _LARGE_BYTES or container_format(body[:HEAD_BYTES]) is not None:
+            async with self._read_large(body, chunks):
+                yield
+            return
+        is_small_put = self._document_id is not None and len(body) <= _INLINE_BYTES
+        if is_small_put and not self._service.intake.may_be_envelope(self._stream, body):
+            self._split(body)
+        else:
+            await asyncio.to_thread(self._split, body)
+        yield
+
+    @asynccontextmanager
+    async def _read_large(self, start: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[None]:
+        """The body waits for its turn in the data folder: the system's temporary folder may be in memory."""
+        with SpooledTemporaryFile(2 * _LARGE_BYTES, dir=str(self._service.settings.data)) as file:
+            size = file.write(start)
+            async for chunk in rest:
+                size += await asyncio.to_thread(file.write, chunk)
+            file.seek(0)
+            async with self._request.state.memory.budget.large_request:
+                try:
+                    await asyncio.to_thread(lambda: self._split(file.read(size)))
+                    await self._release(size)
+                    yield
+                except Problem as problem:
+                    # Its frames would hold the payloads until the next garbage collection.
+                    problem.__context__, self.items = None, []
+                    problem.__traceback__ = None
+                    await asyncio.to_thread(release_memory)
+                    raise
+                await self._release(size)
+
+    async def _release(self, size: int) -> None:
+        if size + self._unpacked_bytes > _HUGE_BYTES:
+            await asyncio.to_thread(release_memory)
+
+    def _split(self, body: bytes) -> None:
+        is_packed = container_format(body[:HEAD_BYTES]) is not None
         count = 0
         for payload in self._unpacked(body) if is_packed else [body]:
             for document in self._lines(payload) if self.is_lines else [self._decoded(payload)]:
@@ -137,10 +175,14 @@ class Upload:
     def _contents(self, document: Document) -> list[Document]:
         """The documents in an envelope, or the document itself. An id from the publisher outranks those they state."""
         intake, given, payload = self._service.intake, document.document_id, document.payload or b""
+        limit = self._service.settings.broker.limits.document_bytes
+        if len(payload) > max(limit, _HUGE_BYTES):  # too large to keep as a dead letter
+            detail = f"a document has more than {limit:,} bytes; raise broker.limits.document_bytes"
+            raise Problem(413, "too_large", detail)
         name = given or _hash(payload)
         whole = [document if given else replace(document, document_id=name)]
         is_envelope = intake.may_be_envelope(self._stream, payload)
-        if (given and not is_envelope) or len(payload) > self._service.settings.broker.limits.document_bytes:
+        if (given and not is_envelope) or len(payload) > limit:
             return whole
         has_profile = self._service.profile(self._stream) is not None
         if has_profile and (not is_storable(name) or self._is_stored(name, payload)):
@@ -150,7 +192,7 @@ class Upload:
         except DocumentError as error:
             if is_envelope and isinstance(error, LimitError):
                 raise self._unreadable(error, "the envelope") from None
-            return whole  # publishing makes it a dead letter
+            return [Incoming(name, payload, self._stream, document.timestamp)]  # publishing makes the dead letter
         for position, each in enumerate(found):
             if given and isinstance(each, Incoming):
                 own = f"{given}#{position}" if position else given

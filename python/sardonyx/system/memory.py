@@ -1,0 +1,17 @@
+"""Returning freed memory to the operating system."""
+
+from __future__ import annotations
+
+import ctypes
+import sys
+
+from sardonyx import _core
+
+__all__ = ["release_memory"]
+
+
+def release_memory() -> None:
+    """Purge the allocators of the core and of glibc, which keep freed trees and buffers resident. Thread-safe."""
+    _core.Index().compact()  # every compaction ends with a purge
+    if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):
+        trim(0)
