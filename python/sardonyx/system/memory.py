@@ -12,6 +12,6 @@ __all__ = ["release_memory"]
 
 def release_memory() -> None:
     """Purge the allocators of the core and of glibc, which keep freed trees and buffers resident. Thread-safe."""
-    _core.Index().compact()  # every compaction ends with a purge
+    _core.release_memory()
     if sys.platform == "linux" and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)):
         trim(0)
