@@ -1,0 +1,106 @@
+"""Documents are taken out of their envelopes, however they arrive."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+from fastapi.testclient import TestClient
+
+from sardonyx.profiles import Profile
+from sardonyx.service import Service
+from sardonyx.service.sources.feeds import FeedReader
+from sardonyx.service.sources.folders import FolderReader
+from sardonyx.service.sources.memory import Memory
+from tests.service.formats.conftest import Driver
+from tests.service.test_sources import Site, run, stored
+from tests.support.formats import FAR, HEADER, HERE, NEAR, SBDH, alert, atom, cancel, edxl, invoice, sbdh, statement
+
+ROUTED = "/h:*[.//h:Receiver = 'harbour']"
+PREFIXES = {**Profile.load("ubl").namespaces, "h": SBDH}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "shift_jis"])
+@pytest.mark.parametrize("version", ["1.0", "2.0"])
+def test_contents_are_cut_out_unchanged(encoding: str, version: str) -> None:
+    alerts = [alert("津波"), alert("表")]
+    envelope = edxl(*alerts).replace("DE:1.0", f"DE:{version}")
+    payload = f"<?xml version='1.0' encoding='{encoding}'?><!-- <alert> -->{envelope}".encode(encoding)
+    assert Profile.load("cap").unwrap(payload) == [each.encode() for each in alerts]
+
+
+def test_each_alert_has_its_own_area_and_other_content_is_reported(driver: Driver) -> None:
+    driver.subscribe("here", "/cap:alert[cap:status = 'Actual']", HERE)
+    published = driver.post(edxl(alert("near", NEAR), alert("far", FAR), "<beds xmlns='urn:b'/>"), edxl())
+    assert [each.warning is not None for each in published] == [False, False, True, True]
+    assert driver.received("here") == ["near"]
+
+
+@pytest.mark.parametrize("kind", ["edxl", "atom"])
+def test_a_feed_publishes_each_alert_once(tmp_path: Path, kind: str) -> None:
+    wrap = {"edxl": edxl, "atom": atom}[kind]
+
+    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+        for alerts in ([alert("a")], [cancel("c", "b"), alert("b"), alert("a")]):
+            site.put("/feed", wrap(*alerts))
+            await reader.look()
+        assert sorted(each.document_id for each in stored(service)) == ["a", "b", "c"]
+
+    run(tmp_path, test, "cap")
+
+
+@pytest.mark.parametrize(
+    ("stream", "payload", "query", "name"),
+    [
+        pytest.param("ubl", sbdh(invoice("77")), "/ubl:Invoice", "77", id="invoice"),
+        pytest.param("ubl", sbdh(invoice("77", root="CreditNote")), "/ubl:CreditNote", "77", id="credit note"),
+        pytest.param("camt", HEADER + statement(), "/camt:Document", "S-7", id="header"),
+        pytest.param("camt", f"<m>{HEADER}{statement()}</m>", "/m//camt:Ntry", "S-7", id="enclosed header"),
+    ],
+)
+def test_folders(driver: Driver, tmp_path: Path, stream: str, payload: str, query: str, name: str) -> None:
+    driver.subscribe("s", query, stream=stream)
+    file = tmp_path / "inbox" / "message.xml"
+    file.parent.mkdir()
+    file.write_text(payload)
+    os.utime(file, (1, 1))
+    driver.run(FolderReader(driver.service, Memory(driver.service, str(file.parent), stream), 1).look())
+    assert driver.received("s") == [name]
+
+
+def test_a_posted_envelope_has_one_response(client: TestClient) -> None:
+    url, envelope = "/v1/streams/cap/documents", edxl(alert("a"), alert("b"))
+    response = client.post(url, content=envelope).json()
+    assert (response["document_id"], [each["document_id"] for each in response["documents"]]) == ("a", ["a", "b"])
+    headers = {"Content-Type": "application/x-ndjson"}
+    (line,) = client.post(url, content=json.dumps({"payload": envelope}), headers=headers).json()
+    assert line["duplicate"]
+    assert client.post(url, content=envelope[:-3]).status_code == 422
+
+
+@pytest.mark.parametrize("has_join", [False, True])
+def test_subscriptions_to_the_envelope_keep_matching(driver: Driver, has_join: bool) -> None:
+    if has_join:
+        query = "SELECT <twice/> FROM //cbc:Note->a FOLLOWED BY{a = b, 1 d} //cbc:Note->b"
+        driver.subscribe("join", query, stream="ubl", language="xscl")
+    driver.subscribe("routed", ROUTED, stream="ubl", namespaces=PREFIXES)
+    driver.subscribe("plain", "//Receiver[. = 'harbour']", stream="ubl", ignore_namespaces=True)
+    driver.subscribe("below", "/*/ubl:Invoice", stream="ubl")
+    driver.subscribe("negated", "/*[not(cbc:ID)]", stream="ubl")
+    made = "for $i in //ubl:Invoice return <to>{//h:Receiver/text()}</to>"
+    driver.subscribe("made", made, stream="ubl", namespaces=PREFIXES, language="xquery")
+    driver.post(sbdh(invoice("1", note="x")), sbdh(invoice("2", note="y"), "farm"), stream="ubl")
+    received = [driver.received(name) for name in ("routed", "plain", "below", "negated", "join")]
+    assert received == [["1"], ["1"], ["1", "2"], [], []]
+    assert driver.log("made") == [("1", "<to>harbour</to>"), ("2", "<to>farm</to>")]
+
+
+def test_a_delayed_subscription_to_the_envelope_is_warned(driver: Driver, caplog: pytest.LogCaptureFixture) -> None:
+    assert not driver.subscribe("inside", "//ubl:Invoice", stream="ubl", namespaces=PREFIXES, delayed=True).warnings
+    (warning,) = driver.subscribe("routed", ROUTED, stream="ubl", namespaces=PREFIXES, delayed=True).warnings
+    assert "unwrap: false" in warning
+    driver.post(sbdh(invoice()), stream="ubl")
+    assert caplog.messages == [warning]
+    driver.restart(unwrap=False)
+    driver.post(sbdh(invoice()), stream="ubl")
+    assert driver.received("routed") == ["body"]
