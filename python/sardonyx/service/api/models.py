@@ -51,10 +51,10 @@ class Wishes(Model):
     endpoint: str | None = Field(default=None, description="The endpoint that gets its notifications.")
     area: dict[str, Any] | None = Field(
         default=None,
-        description="GeoJSON: documents about other areas are left out, if their profile says where areas stand.",
+        description="GeoJSON: documents about other areas are left out, if their profile defines areas.",
     )
     delay_seconds: PositiveFloat | None = Field(
-        default=None, description="How long notifications may wait, to come together.", le=86_400 * 36_500
+        default=None, description="How long notifications may be delayed and batched.", le=86_400 * 36_500
     )
     expect_every_seconds: PositiveFloat | None = Field(
         default=None, description="If no document matches for so long, there is one notification that says so.", le=1e10
@@ -79,7 +79,7 @@ class SubscriptionState(SubscriptionFields):
     """A subscription as it is registered."""
 
     subscription_id: str = Field(description="Its id.")
-    number: Number = Field(description="Pages go on after it.")
+    number: Number = Field(description="The cursor for the next page.")
     changed_at: datetime = Field(description="When it was registered.")
     match_count: Number = Field(description="How many documents matched since, some minutes ago.")
     last_matched_at: datetime | None = Field(description="When the last one did.")
@@ -114,9 +114,9 @@ class Refusal(Model):
     message: str = Field(description="What is wrong.")
     document_id: str | None = Field(default=None, description="The document.")
     subscription_id: str | None = Field(default=None, description="The subscription.")
-    line: Number | None = Field(default=None, description="Line of the fault, from 1.")
-    column: Number | None = Field(default=None, description="Column of the fault, from 1.")
-    source: str | None = Field(default=None, description="Where the subscription stands, as FILE:LINE.")
+    line: Number | None = Field(default=None, description="Line of the error, from 1.")
+    column: Number | None = Field(default=None, description="Column of the error, from 1.")
+    source: str | None = Field(default=None, description="Where the subscription is defined, as FILE:LINE.")
 
 
 class ImportState(Model):
@@ -152,7 +152,7 @@ class DocumentState(Model):
     document_id: str = Field(description="The publisher's name for it.")
     stream: str | None = Field(description="Its stream.")
     timestamp: datetime | None = Field(description="When it happened, as its publisher said.")
-    received_at: datetime = Field(description="When it came.")
+    received_at: datetime = Field(description="When it was received.")
     size: Number = Field(description="Bytes.")
     notifications: Number = Field(description="How many subscriptions it matched.")
 
@@ -160,7 +160,7 @@ class DocumentState(Model):
 class NotificationState(Model):
     """A notification, as endpoints and event streams receive it."""
 
-    number: Number = Field(description="Its place in the log.")
+    number: Number = Field(description="Its position in the log, and the cursor for `after`.")
     notification_id: str = Field(
         description="Its name, which stays the same when it is delivered again. No other notification has it."
     )
@@ -183,9 +183,9 @@ class AttemptState(Model):
     first_notification: Number = Field(description="The number of the first notification that it brought.")
     last_notification: Number = Field(description="The number of the last one.")
     attempted_at: datetime = Field(description="When it was sent.")
-    duration_ms: NonNegativeFloat = Field(description="How long the answer took.")
-    status: int | None = Field(description="The HTTP status; null if there was no answer.")
-    answer: str | None = Field(description="The start of the answer, or why there was none.")
+    duration_ms: NonNegativeFloat = Field(description="The response time.")
+    status: int | None = Field(description="The HTTP status; null if there was no response.")
+    answer: str | None = Field(description="The start of the response, or why there was none.")
 
 
 class LetterState(Model):
@@ -198,8 +198,8 @@ class LetterState(Model):
     stream: str | None = Field(description="Its stream.")
     subscription_id: str | None = Field(description="The subscription, if only it could not be evaluated.")
     endpoint: str | None = Field(description="The endpoint that refused a notification.")
-    line: Number | None = Field(description="Line of the fault, from 1.")
-    column: Number | None = Field(description="Column of the fault, from 1.")
+    line: Number | None = Field(description="Line of the error, from 1.")
+    column: Number | None = Field(description="Column of the error, from 1.")
     refused_at: datetime = Field(description="When it happened.")
     has_payload: bool = Field(description="Whether the document can be published again from here.")
 
@@ -248,7 +248,7 @@ class RemovedState(Model):
 class Place(Model):
     """Where delivery goes on; without anything where it stopped."""
 
-    after: Number | None = Field(default=None, description="Behind the notification of this number.")
+    after: Number | None = Field(default=None, description="After the notification of this number.")
     since: datetime | None = Field(default=None, description="With the notifications made since this time.")
     newest: bool = Field(default=False, description="With what comes from now on.")
 
@@ -275,7 +275,7 @@ class PartState(Model):
 
     text: str = Field(description="The part, in the words of its language.")
     depth: Number = Field(description="How deep it lies in the query.")
-    held: bool | None = Field(description="Whether it is true of the document; null if that is not to be said.")
+    held: bool | None = Field(description="Whether it is true of the document; null if that does not apply.")
     reason: str = Field(description="Why.")
     nodes: list[dict[str, Any]] = Field(description="The first nodes that it selected, with path, line and offsets.")
 
@@ -323,7 +323,7 @@ class KeyFields(Model):
 
     name: str = Field(description="What it is for.", max_length=200)
     scopes: list[Literal["publish", "subscribe", "read", "admin"]] = Field(description="What it allows.", min_length=1)
-    expires_at: datetime | None = Field(default=None, description="When it ends.")
+    expires_at: datetime | None = Field(default=None, description="When it expires.")
 
 
 class KeyState(KeyFields):
