@@ -191,6 +191,7 @@ TOO_LARGE: dict[str, tuple[str, Callable[[], str | bytes]]] = {
         PARQUET,
         lambda: parquet(expanded(), use_dictionary=False, column_encoding="DELTA_BYTE_ARRAY"),
     ),
+    "Parquet JSON": (PARQUET, lambda: parquet(expanded().cast(pa.schema({"id": pa.string(), "query": pa.json_()})))),
     "Parquet maps": (PARQUET, lambda: parquet(in_maps())),
     "Arrow dictionary": (ARROW, lambda: arrow(repeated(), None)),
     "Arrow buffers": (ARROW, lambda: arrow(expanded().rename_columns(["id", "unread"]))),

@@ -11,9 +11,11 @@ from typing import Any
 
 import openpyxl
 import pytest
+from click.testing import CliRunner
 
 from sardonyx import Broker
 from sardonyx.broker import open_broker
+from sardonyx.cli import main
 from sardonyx.errors import MissingExtraError, SubscriptionFileError
 from sardonyx.subscriptions import is_index
 
@@ -138,6 +140,17 @@ def test_errors_name_cause_and_line(name: str, content: str | bytes, message: st
 def test_no_break_spaces_in_yaml_are_named(tmp_path: Path) -> None:
     with pytest.raises(SubscriptionFileError, match=r"s\.yaml:2: .*no-break spaces"):
         open_broker(write(tmp_path / "s.yaml", "- id:\u00a01\n  query: /a"))
+
+
+def test_a_guessed_encoding_is_reported_by_every_runner(tmp_path: Path) -> None:
+    from sardonyx.spark import prepare
+
+    path = write(tmp_path / "s.txt", "//Zürich".encode("cp1252"))
+    for opener in (Broker.open, prepare):
+        with pytest.warns(UserWarning, match="Windows-1252"):
+            opener(path)
+    for command in (["check"], ["relational", "register", str(tmp_path / "s.db"), "-s"]):
+        assert "Windows-1252" in CliRunner().invoke(main, [*command, str(path)]).stderr
 
 
 def test_exact_column_names_win(tmp_path: Path) -> None:

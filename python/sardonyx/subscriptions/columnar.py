@@ -87,11 +87,11 @@ def _check_parquet(raw: pa.NativeFile, file: Any, names: list[str], path: Path, 
     options.check(path, size=size)
     paths = [file.schema.column(at).path for at in leaves]
     encoded = pyarrow.parquet.ParquetFile(raw, metadata=file.metadata, read_dictionary=paths)
-    for number, _, chunk in chunks:
+    for number, at, chunk in chunks:
         if chunk.physical_type != "BYTE_ARRAY":
             continue
-        if "DELTA_BYTE_ARRAY" in chunk.encodings:
-            # Values share prefixes, so each may be as long as the whole chunk.
+        if "DELTA_BYTE_ARRAY" in chunk.encodings or file.schema.column(at).logical_type.type not in ("STRING", "NONE"):
+            # pyarrow cannot keep these encoded, and each value may be as long as the whole chunk.
             source, rows = file, max(1, _MEASURED_BYTES // max(chunk.total_uncompressed_size, 1024))
         elif any("DICTIONARY" in encoding for encoding in chunk.encodings):
             source, rows = encoded, _ROWS

@@ -156,9 +156,8 @@ class _Scanner:
     def _take(self, allowed: str) -> None:
         found = self._peek()
         if not found or found not in allowed:
-            raise self._error(
-                f"expected {allowed!r}, found {repr(self._text[self._at : self._at + 20]) if found else 'the end of the file'}"
-            )
+            shown = repr(self._text[self._at : self._at + 20]) if found else "the end of the file"
+            raise self._error(f"expected {allowed!r}, found {shown}")
         self._at += 1
 
     def _error(self, reason: str) -> SubscriptionFileError:

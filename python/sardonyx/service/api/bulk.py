@@ -51,8 +51,8 @@ _RATIO_FLOOR_BYTES = 32 << 20
 
 
 def router(service: Service) -> APIRouter:
-    """The routes, relative to `/v1`."""
-    routes = APIRouter()
+    """The routes of import and export."""
+    routes = APIRouter(prefix="/v1", tags=["subscriptions"])
 
     @routes.post(
         "/subscriptions",

@@ -63,5 +63,5 @@ def router(service: Service) -> APIRouter:
             for each in service.subscriptions(search, stream=stream, after=after, limit=limit)
         ]
 
-    routes.include_router(bulk.router(service))
+    routes.routes += bulk.router(service).routes
     return routes
