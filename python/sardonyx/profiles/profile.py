@@ -19,10 +19,10 @@ from pydantic import BeforeValidator, Field
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, LimitError, SettingsError, SubscriptionError
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
-from sardonyx.model import Document, MatchedNode, in_utc
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import format_of
 from sardonyx.inputs.payloads import single
+from sardonyx.model import Document, MatchedNode, in_utc
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 
