@@ -52,6 +52,8 @@ def fields_of(published: Published) -> dict[str, Any]:
 
 async def publish_upload(service: Service, upload: Upload) -> Response:
     """Publish the documents of a request in one transaction. Raises `Problem`."""
+    if (plain := await upload.plain_document()) is not None:
+        return Response(to_json(fields_of(await service.publish(plain))), media_type="application/json")
     async with upload.read():
         documents = [document for item in upload.items for document in item]
         # Archives and envelopes have no order of their own: an alert goes before its cancellation.

@@ -31,7 +31,6 @@ from sardonyx.system.memory import release_memory
 
 __all__ = ["Upload"]
 
-_INLINE_BYTES = 64 * 1024
 _LARGE_BYTES = 1024 * 1024
 """A tree takes up to 12 times the size of its text, so larger bodies are parsed and published one at a time."""
 _HUGE_BYTES = 8 * 1024 * 1024
@@ -58,6 +57,21 @@ class Upload:
         self.members: list[str] = []
         """The path of each item in its archive."""
 
+    async def plain_document(self) -> Document | None:
+        """The document of a small PUT with nothing to unpack; else None, and `read` applies. This is the fast path."""
+        headers = self._request.headers
+        length = headers.get("content-length", "")
+        if (
+            not (self._document_id and length.isdecimal())
+            or int(length) > _LARGE_BYTES
+            or "content-encoding" in headers
+        ):
+            return None
+        body = await self._request.body()
+        if container_format(body[:HEAD_BYTES]) or self._service.intake.may_be_envelope(self._stream, body):
+            return None
+        return self._decoded(body)
+
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
         """Receive the body and fill `items`, to be published inside the context.
@@ -75,11 +89,7 @@ class Upload:
             async with self._read_large(body, chunks):
                 yield
             return
-        is_small_put = self._document_id is not None and len(body) <= _INLINE_BYTES
-        if is_small_put and not self._service.intake.may_be_envelope(self._stream, body):
-            self._split(body)
-        else:
-            await asyncio.to_thread(self._split, body)
+        await asyncio.to_thread(self._split, body)
         yield
 
     @asynccontextmanager
