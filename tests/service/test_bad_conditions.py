@@ -16,6 +16,7 @@ from urllib.parse import quote
 import psycopg
 import pytest
 import sqlalchemy as sa
+from fastapi import Request
 from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
@@ -84,9 +85,10 @@ def test_a_slow_reader_is_told_what_was_deleted(opened: Open) -> None:
         async with opened(clock, streams={"s": {"keep_days": 1}}) as service:
             service.register(Subscription("a", "/a"))
             await service.publish_many([Document(str(number), "<a/>", "s") for number in range(5)])
-            parts = notifications._follow(service, "a", 0, None, 0, notifications._LINES)
-            follower = service.log.follow(subscription_id="a")
+            request = Request({"type": "http", "state": {"is_authorized": lambda: True}})
+            parts = notifications._follow(service, request, "a", 0, None, 0, notifications._LINES)
             await service.log.catch_up()
+            follower = service.log.follow(subscription_id="a")
             assert [entry.number for entry in await follower.take(2)] == [1, 2]
             gaps = [follower.gap]
             clock.move(timedelta(days=2))

@@ -339,6 +339,7 @@ def test_an_endpoint_that_was_changed(opened: Open, monkeypatch: pytest.MonkeyPa
             await endpoints.put(service, "e", f"{receiver.url}/new")
             await soon(lambda: receiver.documents() == ["d0"])
             # It is taken, although the rest of the answer never came.
+            await soon(lambda: service.endpoints()[0].cursor == 1)
             await endpoints.pause(service, "e")
             await publish(service, 1, 3)
             with pytest.raises(SettingsError, match="the last notification has the number 3"):
@@ -347,6 +348,7 @@ def test_an_endpoint_that_was_changed(opened: Open, monkeypatch: pytest.MonkeyPa
             assert receiver.documents() == ["d0"]
             await endpoints.resume(service, "e")
             await soon(lambda: receiver.documents() == ["d0", "d1", "d2"])
+            await soon(lambda: service.endpoints()[0].cursor == 3)
             service.unregister("e")
             await endpoints.pause(service, "e")
             assert await endpoints.remove(service, "e") == 0
