@@ -35,9 +35,10 @@ def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
             client.portal.call(reader.look)
         documents = service.documents()
         assert len(documents) == len(CAP.samples())
-        # One is in the area, and one says none.
+        # One is in the area, one cancels it, and one says none.
         assert sorted(each.document_id for each in documents if each.notifications) == [
             "morven-2026-0412",
+            "morven-2026-0413",
             "morven-test-2026-05",
         ]
         assert Memory(service, str(folder), "alerts").items.keys() == set(CAP.samples())
