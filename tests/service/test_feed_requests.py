@@ -165,6 +165,7 @@ def test_accounts_on_one_host_are_polled_apart_and_a_few_at_a_time(tmp_path):
             feeds = [{"feed": site.url, "headers": {"Account": str(n)}, "every_seconds": 1} for n in range(20)]
             async with polling(tmp_path, feeds) as service:
                 await soon(lambda: len(service.sources()) == 20 and len(arrived) >= REQUESTS_PER_HOST)
+                await asyncio.sleep(1)  # every feed is due by now
                 may_answer.set()
                 assert len(arrived) == REQUESTS_PER_HOST
                 await soon(lambda: len(stored(service)) == 20)

@@ -58,14 +58,14 @@ async def _follow(
     If it fails, it begins anew with what the store remembers: a disk that was full for a moment must not end it.
     """
     while True:
-        await asyncio.sleep(delay)
         try:
             async with pool.workers:
                 memory = await asyncio.to_thread(Memory, service, name, stream)
+            await asyncio.sleep(delay)
             if source.feed is None:
                 await FolderReader(service, memory, source.seconds, source.record).run()
             else:
                 await FeedReader(service, pool, memory, source).run()
         except Exception:
             _logger.exception("reading %s failed, and is tried again in %g s", name, source.seconds)
-        delay = source.seconds
+        await asyncio.sleep(source.seconds)

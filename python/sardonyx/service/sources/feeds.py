@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -82,8 +83,10 @@ class FeedReader:
             now = self._service.clock.now()
             await asyncio.sleep(max((due_at - max(now, checked_at or now)).total_seconds(), 0))
         while True:
-            wait = await self.look()
-            await asyncio.sleep(wait.total_seconds())
+            began = time.monotonic()
+            wait = (await self.look()).total_seconds()
+            # Counted from the start of a poll: feeds that finish together after a backlog stay spread out.
+            await asyncio.sleep(wait if self._memory.failures else wait - (time.monotonic() - began) % wait)
 
     async def look(self) -> timedelta:
         """Poll once and publish what is new; returns how long to wait for the next time."""
@@ -128,6 +131,8 @@ class FeedReader:
             return await asyncio.to_thread(blocking, *args, **kwargs)
 
     async def _publish(self, documents: list[Document], since: Sequence[int] = (), has_final_ids: bool = False) -> None:
+        if not documents:
+            return
         async with self._workers:
             await publish(self._service, documents, since=since, has_final_ids=has_final_ids)
 
