@@ -12,10 +12,12 @@ import polars as pl
 import pyarrow as pa
 import pyarrow.csv
 import pyarrow.parquet as pq
+import pytest
 import yaml
 from fastapi.testclient import TestClient
 
 from sardonyx.service import Service, create_app
+from sardonyx.store.subscriptions import Registration
 from tests.service.conftest import make
 from tests.unit.test_subscription_dialects import workbook
 
@@ -110,6 +112,26 @@ def test_absent_fields_stay_and_cleared_ones_are_reported(client: TestClient) ->
     report = send(client, CSV, "id,query,endpoint\ns,/*,\n")
     assert report["warnings"] == ["rows that clear the endpoint of a subscription: 1, the first: 's'"]
     assert exported(client)["s"]["endpoint"] is None
+
+
+def test_an_import_keeps_what_a_put_changed_meanwhile(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    add_endpoint(client)
+    add_endpoint(client, "old")
+    client.put("/v1/subscriptions/s", json={"query": "/a", "endpoint": "old"})
+    write = Registration._write
+
+    def after_puts(*arguments: Any) -> int:
+        monkeypatch.setattr(Registration, "_write", write)
+        for name in ("s", "new", "join"):
+            client.put(f"/v1/subscriptions/{name}", json={"query": "/b", **OPTIONS}).raise_for_status()
+        return write(*arguments)
+
+    monkeypatch.setattr(Registration, "_write", after_puts)
+    join = {"id": "join", "query": "//o->o[k->a] JOIN{a = b, 1 h} //s->s[k->b]", "language": "xscl", "area": None}
+    report = send(client, JSON, json.dumps([["s", "/c"], ["new", "/c"], join]))
+    assert ([each["subscription_id"] for each in report["refused"]], report["warnings"]) == (["join"], [])
+    for name, query in {"s": "/c", "new": "/c", "join": "/b"}.items():
+        assert {"query": query, **OPTIONS}.items() <= exported(client)[name].items()
 
 
 def test_bad_rows_are_refused_with_their_lines(client: TestClient) -> None:

@@ -10,7 +10,7 @@ import os
 import shutil
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cache
 from typing import Any
@@ -298,8 +298,7 @@ class Service(Queries):
         raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
         """
         if isinstance(subscriptions, str | os.PathLike):
-            shared = {"delay_seconds": delay, **asdict(wishes or Wishes())}
-            subscriptions = with_options(read(subscriptions, defaults, for_service=True), self.store, shared)
+            subscriptions = with_options(read(subscriptions, defaults, for_service=True))
         report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
         self._refresh()
         return replace(report, warnings=(*report.warnings, *self.population.update_database()))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
@@ -37,8 +38,10 @@ _LONGEST_DELAY = timedelta(days=36_500)
 _MAX_SECONDS = {"delay_seconds": _LONGEST_DELAY.total_seconds(), "expect_every_seconds": 1e10}
 OPTIONS = pa.schema({"endpoint": pa.string(), "area": pa.string(), **dict.fromkeys(_MAX_SECONDS, pa.float64())})
 """The optional columns of a row; where one is null or absent, the value of the whole call applies."""
+OMITTED = pa.field("omitted", pa.uint8())
+"""A column of imports: bit n is set if the row lacks option n, whose stored value stays unless the call has one."""
 _COLUMNS = (*FIELDS, *OPTIONS.names)
-_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, ("batch", pa.int64()), ("row", pa.int64())])
+_STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
 
 _subscription = tables.subscription.c
@@ -90,6 +93,8 @@ class Registration:
         self._batches: list[Registered] = []
         self._refused: list[DeadLetter] = []
         self._warnings: list[str] = []
+        self._cleared: Counter[str] = Counter()
+        self._first_cleared: dict[str, str] = {}
 
     def run(
         self,
@@ -117,6 +122,9 @@ class Registration:
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write([part]) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
+        for name, count in self._cleared.items():
+            first = self._first_cleared[name]
+            self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
@@ -155,7 +163,7 @@ class Registration:
                 applies = pc.and_(pc.equal(fields["stream"], stream), pc.equal(columns["language"], language))
                 default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
                 columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
-        for name, type_ in zip(OPTIONS.names, OPTIONS.types, strict=True):
+        for name, type_ in ((each.name, each.type) for each in (*OPTIONS, OMITTED)):
             is_given = self._policy.row_options and name in given.column_names
             columns[name] = given[name].cast(type_) if is_given else pa.nulls(given.num_rows, type_)
         return pa.table(columns)
@@ -186,18 +194,40 @@ class Registration:
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
-            checks = (_unknown_endpoints, self._cycles) if self._policy.checks_references else ()
+            checks = (_unknown_endpoints, _delayed_joins, self._cycles) if self._policy.checks_references else ()
             if checks and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {self._options['endpoint']!r}")
             for part in parts:
-                table = pa.Table.from_batches([part])
+                table, cleared = self._with_kept(connection, pa.Table.from_batches([part]))
                 for check in checks:
                     if errors := dict(check(connection, table)):
                         for row, error in errors.items():
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
                 _upsert(connection, incoming, table, version, self._options)
+                for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
+                    for name in cleared.get(subscription_id, ()):
+                        self._cleared[name] += 1
+                        self._first_cleared.setdefault(name, subscription_id)
         return version
+
+    def _with_kept(self, connection: sa.Connection, table: pa.Table) -> tuple[pa.Table, dict[str, list[str]]]:
+        """Imported rows with the stored options that they omit; and by id, the stored fields that they clear."""
+        cleared: dict[str, list[str]] = {}
+        if table[OMITTED.name].null_count:
+            return table, cleared
+        rows = {name: row for row, name in enumerate(table["subscription_id"].to_pylist())}
+        omitted = table[OMITTED.name].to_pylist()
+        bits = {name: 1 << bit for bit, name in enumerate(OPTIONS.names) if self._options[name] is None}
+        values = table.select(["stream", *bits]).to_pydict()
+        for subscription_id, *stored in _stored(connection, list(rows), values):
+            row = rows[subscription_id]
+            for name, former in zip(values, stored, strict=True):
+                if omitted[row] & bits.get(name, 0):
+                    values[name][row] = former
+                elif former is not None and values[name][row] is None:
+                    cleared.setdefault(subscription_id, []).append(name)
+        return pa.table({name: values.get(name, table[name]) for name in _STAGED.names}, schema=_STAGED), cleared
 
     def _locator(self, staged: pa.Table) -> Callable[[int], str] | None:
         locate = self._batches[staged["batch"][0].as_py()].locate
@@ -212,17 +242,12 @@ class Registration:
             yield from _compile(index, table)
 
 
-def stored_options(database: Database, names: Iterable[str | None]) -> dict[str, dict[str, Any]]:
-    """By id, the stream and the `OPTIONS` of those of these subscriptions that exist, without the null ones."""
-    wanted, fields = list({name for name in names if name and is_storable(name)}), ("stream", *OPTIONS.names)
+def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]) -> Iterator[Sequence[Any]]:
+    """The id and these fields of those of the subscriptions that exist."""
     key = _subscription.subscription_id
     query = sa.select(key, *(_subscription[name] for name in fields)).where(key.in_(sa.bindparam("ids")))
-    with database.reading() as connection:
-        return {
-            row[0]: {name: value for name, value in zip(fields, row[1:], strict=True) if value is not None}
-            for start in range(0, len(wanted), 1000)
-            for row in connection.execute(query, {"ids": wanted[start : start + 1000]}).all()
-        }
+    for start in range(0, len(ids), 1000):
+        yield from connection.execute(query, {"ids": ids[start : start + 1000]}).all()
 
 
 def unregister(database: Database, names: Sequence[str]) -> list[str]:
@@ -259,6 +284,11 @@ def _unknown_endpoints(connection: sa.Connection, table: pa.Table) -> Iterator[t
         for row, name in enumerate(table["endpoint"].to_pylist()):
             if name in missing:
                 yield row, InvalidFieldError(f"there is no endpoint {name!r}")
+
+
+def _delayed_joins(_connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+    is_wrong = pc.and_(pc.is_valid(table["delay_seconds"]), pc.equal(table["language"], "xscl"))
+    return _invalid(is_wrong, "a join cannot have a delay; clear the stored one with an empty delay_seconds")
 
 
 def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -> set[str]:

@@ -151,7 +151,7 @@ async def _receive(request: Request, path: Path, settings: ServiceSettings) -> F
 def _register(service: Service, path: Path, options: ReadOptions, endpoint: str | None) -> RegisterReport:
     batches = read_file(READERS.get(path.suffix, read_arrow_stream), path, options)
     return service.register_many(
-        with_options(batches, service.store, {"endpoint": endpoint}),
+        with_options(batches),
         Delivery(endpoint=endpoint),
         max_refused=service.settings.limits.import_refusals,
     )
