@@ -34,7 +34,8 @@ def newest_documents(store: Store, stream: str | None) -> Iterator[Any]:
 def payload_of(store: Store, number: int) -> bytes | None:
     """The payload of a document; None if it has been deleted."""
     with store.reading() as connection:
-        return connection.scalar(sa.select(_document.payload).where(_document.number == number))
+        payload: bytes | None = connection.scalar(sa.select(_document.payload).where(_document.number == number))
+    return payload
 
 
 def newest_notifications(store: Store, subscription_id: str, limit: int) -> Sequence[Any]:

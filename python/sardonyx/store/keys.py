@@ -45,7 +45,10 @@ def insert(store: Store, **columns: Any) -> Key:
 def delete(store: Store, number: int) -> str | None:
     """Delete a key and return its hash; None if there is no such key."""
     with store.writing() as connection:
-        return connection.scalar(sa.delete(tables.api_key).where(_key.number == number).returning(_key.hash))
+        digest: str | None = connection.scalar(
+            sa.delete(tables.api_key).where(_key.number == number).returning(_key.hash)
+        )
+    return digest
 
 
 def delete_expired(store: Store, now: datetime) -> list[str]:
