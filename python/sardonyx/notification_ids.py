@@ -11,6 +11,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+import struct
 from collections.abc import Iterable
 from typing import Literal, cast, get_args
 
@@ -26,6 +27,7 @@ IdRule = Literal["without_stream", "with_stream"]
 _REMEMBERED = 10_000
 """Document ids among which a collision is noticed."""
 
+_u64 = struct.Struct("<Q").pack
 _log = logging.getLogger("sardonyx")
 
 
@@ -36,13 +38,9 @@ def notification_id(document_id: str, subscription_id: str, position: int = 0) -
     and the position; lengths and position are 8 bytes, little endian. The lengths keep ("a", "bc") and ("ab", "c")
     apart. Lone surrogates, which ids made from file names can hold, are encoded as if they were characters.
     """
-    digest = hashlib.blake2b(digest_size=16)
-    for text in (document_id, subscription_id):
-        data = text.encode("utf-8", "surrogatepass")
-        digest.update(len(data).to_bytes(8, "little"))
-        digest.update(data)
-    digest.update(position.to_bytes(8, "little"))
-    return digest.hexdigest()
+    first, second = document_id.encode("utf-8", "surrogatepass"), subscription_id.encode("utf-8", "surrogatepass")
+    data = b"".join((_u64(len(first)), first, _u64(len(second)), second, _u64(position)))
+    return hashlib.blake2b(data, digest_size=16).hexdigest()
 
 
 def chosen_rule(given: IdRule | None) -> IdRule | None:

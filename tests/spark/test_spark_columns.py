@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
 
 pytest.importorskip("pyspark")
@@ -9,9 +11,9 @@ import pyarrow as pa
 from pyspark.sql import Observation
 from spark_support import SUBSCRIPTIONS, drop, mixed_documents
 
-from sardonyx import Broker, Document, Limits, Subscription
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.errors import SettingsError
-from sardonyx.spark import dead_letter_rows, match_counts, matcher, notification_rows, prepare
+from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
 
@@ -223,3 +225,17 @@ def test_names_with_backticks_and_names_that_are_taken(spark):
     assert matched.agg(*match_counts("the `matches")).first().notifications == 1
     with pytest.raises(SettingsError, match="have a column 'Result' already"):
         notification_rows(matched.withColumnRenamed("id", "Result"), "the `matches")
+
+
+def test_ids_with_the_stream_are_the_brokers(spark):
+    given = [("all", "/*"), ("join", "SELECT <b/> FROM acme/a->x PUBLISH made", "xscl")]
+    rows = [("7", "<a/>", stream, datetime(2026, 5, 1, tzinfo=UTC)) for stream in ("acme", "bolt", None)]
+    frame, population = spark.createDataFrame(rows, "id string, xml string, s string, t timestamp"), prepare(given)
+    names, rule = {"document_id": "id", "stream": "s"}, {"notification_ids": "with_stream"}
+    matched = frame.select(matcher(population, **rule)("xml", **names).alias("matches"))
+    joined = join(frame, population, payload="xml", timestamp="t", **names, **rule)
+    found = {row.notification_id for each in (notification_rows(matched), joined) for row in each.collect()}
+    broker = Broker(BrokerSettings(**rule))
+    broker.register_many(given)
+    assert found == {each.notification_id for each in broker.publish_many(Document(*row) for row in rows)}
+    assert len(found) == 5

@@ -1,11 +1,16 @@
 """What holds for `Store`, `Service` and delayed matching alike."""
 
+from datetime import datetime
+from typing import Any
+from unittest.mock import patch
+
 import pytest
-import sqlalchemy as sa
 
 from sardonyx import Document
 from sardonyx.store import tables
-from tests.store.conftest import ServiceWay, Way
+from sardonyx.store.documents import write_documents
+from sardonyx.store.waiting import let_wait
+from tests.store.conftest import ServiceWay, Start, Way
 
 
 def test_each_document_notifies_once_and_in_order(way: Way) -> None:
@@ -39,15 +44,38 @@ def test_bad_input_stops_nothing_else(way: Way) -> None:
 
 
 def test_a_failed_transaction_leaves_nothing(way: Way) -> None:
-    def fail(_connection: object, _cursor: object, statement: str, *_: object) -> None:
-        if "INSERT INTO notification" in statement or "INSERT INTO waiting_document" in statement:
-            raise OSError("the disk is full")
+    def fail(*arguments: Any) -> None:
+        let_wait(*arguments)  # the last step
+        raise OSError("the disk is full")
 
     way.register(("all", "/a"))
-    sa.event.listen(way.store.engine, "after_cursor_execute", fail)
-    with pytest.raises(OSError, match="the disk is full"):
+    with patch("sardonyx.store.publishing.let_wait", fail), pytest.raises(OSError, match="the disk is full"):
         way.publish(Document("1", "<a/>"))
-    sa.event.remove(way.store.engine, "after_cursor_execute", fail)
     assert way.column(tables.document.c.document_id) == way.log() == []
     way.publish(Document("1", "<a/>"))
     assert way.log() == ["1:all"]
+
+
+def test_timestamps_are_stored_alike_alone_and_in_bulk(start: Start) -> None:
+    way, moment = start(), datetime.fromisoformat("2026-05-01T12:00:00.000001+02:00")
+    for names in ("1", "23"):
+        way.publish(*(Document(name, "<a/>", timestamp=moment) for name in names))
+    assert way.column(tables.document.c.timestamp) == [moment] * 3
+
+
+@pytest.mark.parametrize("start", ["postgresql"], indirect=True)
+def test_the_service_retries_when_the_connection_is_lost_in_the_transaction(start: Start) -> None:
+    way, calls = start(), list[object]()
+
+    def cut_off(connection: Any, documents: Any) -> Any:
+        calls.append(documents)
+        if len(calls) == 1:
+            process = connection.connection.driver_connection.info.backend_pid
+            with way.store.reading() as other:
+                other.exec_driver_sql(f"SELECT pg_terminate_backend({process}, 60000)")
+        return write_documents(connection, documents)
+
+    way.register(("all", "/a"))
+    with patch("sardonyx.store.publishing.write_documents", cut_off):
+        way.publish(Document("1", "<a/>"))
+    assert (len(calls), way.log()) == (2, ["1:all"])

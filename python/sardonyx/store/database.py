@@ -81,12 +81,15 @@ class Database:
             self._folder.cleanup()
 
     @contextmanager
-    def writing(self) -> Iterator[sa.Connection]:
+    def writing(self, *, publishes: bool = False) -> Iterator[sa.Connection]:
         """A connection in a transaction that may write; it is committed at the end, or rolled back by an error.
 
         On SQLite only one can write. Threads that share the store take turns in the order in which they came.
+        With `publishes` the caller matches the documents that it inserts, and PostgreSQL's trigger skips them.
         """
         with self._turns, self.engine.connect() as connection:
+            if publishes and connection.dialect.name == "postgresql":
+                connection.execution_options(publishes=True)
             info = connection.info
             with connection.begin():
                 yield connection

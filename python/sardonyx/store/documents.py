@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document, in_utc
-from sardonyx.store import tables
+from sardonyx.store import engines, tables
 
 LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
@@ -25,6 +25,15 @@ _INSERT_DOCUMENT = {
     .on_conflict_do_nothing(index_elements=["stream", "document_id"])
     .returning(tables.document.c.number, tables.document.c.document_id)
     for name, insert in (("sqlite", sqlite.insert), ("postgresql", postgresql.insert))
+}
+_STORED = sa.select(tables.document.c.document_id).where(
+    tables.document.c.stream == sa.bindparam("stream"),
+    tables.document.c.document_id.in_(sa.bindparam("ids", expanding=True)),
+)
+_INSERT_ONE = {
+    name: f"INSERT INTO document (document_id, stream, timestamp, payload) VALUES ({mark}, {mark}, {mark}, {mark}) "
+    "ON CONFLICT (stream, document_id) DO NOTHING RETURNING number, document_id"
+    for name, mark in (("sqlite", "?"), ("postgresql", "%s"))
 }
 
 _DECLARATION = 200
@@ -78,12 +87,14 @@ def key(document: Document) -> tuple[str, str]:
 
 def stored(connection: sa.Connection, documents: Sequence[Document]) -> set[tuple[str, str]]:
     """The keys of those documents that the store has already."""
-    columns = (tables.document.c.stream, tables.document.c.document_id)
-    keys = list(dict.fromkeys(map(key, documents)))
+    by_stream: dict[str, list[str]] = {}
+    for stream, name in map(key, documents):
+        by_stream.setdefault(stream, []).append(name)
     found: set[tuple[str, str]] = set()
-    for start in range(0, len(keys), 500):
-        asked = sa.select(*columns).where(sa.tuple_(*columns).in_(keys[start : start + 500]))
-        found.update((stream, name) for stream, name in connection.execute(asked))
+    for stream, names in by_stream.items():
+        for start in range(0, len(names), 500):
+            known = connection.scalars(_STORED, {"stream": stream, "ids": names[start : start + 500]})
+            found.update((stream, name) for name in known)
     return found
 
 
@@ -105,7 +116,14 @@ def write_documents(
     ]
     if any(len(document.payload or b"") > _LARGE_BYTES for document in documents):
         connection.info["has_large_parameters"] = True  # for `Database.writing`
-    written = connection.execute(_INSERT_DOCUMENT[connection.dialect.name], rows)
+    dialect = connection.dialect
+    if len(rows) == 1:
+        values = rows[0]
+        if values["timestamp"] is not None and (convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect)):
+            values = {**values, "timestamp": convert(documents[0].timestamp)}
+        written = engines.execute(connection, _INSERT_ONE[dialect.name], *values.values()).fetchall()
+    else:
+        written = connection.execute(_INSERT_DOCUMENT[dialect.name], rows)
     numbers = {name: number for number, name in written}
     repeated, differing = {}, []
     for row in rows:

@@ -11,10 +11,10 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store.catalog import executor
-from sardonyx.store.namespace import Namespace
+from sardonyx.store.namespace import Namespace, literal
 from sardonyx.system.locations import redacted
 
-__all__ = ["confine", "create", "enable_wal", "is_pooled", "private_connection"]
+__all__ = ["confine", "create", "enable_wal", "execute", "is_pooled", "private_connection"]
 
 _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
@@ -95,7 +95,7 @@ def _sqlite(parsed: sa.URL) -> sa.Engine:
         check_file()
         # A transaction that reads first and writes later would fail if another one wrote in between.
         reads = connection.get_execution_options().get("reads", False)
-        connection.exec_driver_sql("BEGIN" if reads else "BEGIN IMMEDIATE")
+        execute(connection, "BEGIN" if reads else "BEGIN IMMEDIATE")
 
     return engine
 
@@ -107,6 +107,23 @@ def _file_at(path: str) -> tuple[int, int] | None:
     except OSError:
         return None
     return found.st_dev, found.st_ino
+
+
+def execute(connection: sa.Connection, statement: str, *parameters: object) -> Any:
+    """Run a statement on the driver and return its cursor; raises as SQLAlchemy does.
+
+    For those that each published document needs, where SQLAlchemy's layer would cost more than the statement.
+    """
+    driver: Any = connection.connection.driver_connection
+    dialect = connection.dialect
+    try:
+        return driver.execute(statement, parameters)
+    except dialect.loaded_dbapi.Error as error:
+        if is_lost := dialect.is_disconnect(error, driver, None):
+            connection.invalidate(error)
+            connection.engine.dispose()  # after a restart of the server, the idle connections are dead too
+        base = dialect.loaded_dbapi.Error
+        raise sa.exc.DBAPIError.instance(statement, None, error, base, connection_invalidated=is_lost) from error
 
 
 def enable_wal(engine: sa.Engine) -> None:
@@ -124,11 +141,17 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
     # Programs join their own tables through `Store.reading`. But beside a chosen schema these may have our names, and
     # would take the place of ours if the schema were dropped.
     statement = namespace.set_search_path(*(() if namespace.is_explicit else namespace.user_path))
+    # A PostgreSQL that matches by itself must skip what this process publishes.
+    publishing = (
+        f"{statement}; SET LOCAL sardonyx.is_publishing = 'yes'; "
+        f"SET LOCAL sardonyx.publishing_schema = {literal(namespace.schema)}"
+    )
 
     @sa.event.listens_for(engine, "begin")
     def begin(connection: sa.Connection) -> None:
-        if connection.get_execution_options().get("isolation_level") != "AUTOCOMMIT":
-            executor(connection)(statement)
+        options = connection.get_execution_options()
+        if options.get("isolation_level") != "AUTOCOMMIT":
+            executor(connection)(publishing if options.get("publishes") else statement)
 
 
 def private_connection(engine: sa.Engine) -> Any:

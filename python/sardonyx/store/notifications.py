@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
 
-from sardonyx.store import tables
+from sardonyx.store import engines, tables
 from sardonyx.store.database import Database, has_extras
 
 MANY = 2000
@@ -88,7 +88,7 @@ class Backlog(NamedTuple):
     def read(cls, connection: sa.Connection) -> Backlog:
         """Ask the database, in one statement."""
         has_held = f"EXISTS (SELECT 1 FROM {tables.held_notification.name})" if has_extras(connection) else "false"
-        return cls(*connection.exec_driver_sql(_BACKLOG.format(has_held=has_held)).one())
+        return cls(*engines.execute(connection, _BACKLOG.format(has_held=has_held)).fetchone())
 
 
 def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
@@ -134,7 +134,7 @@ def release(connection: sa.Connection, subscription_ids: Collection[str], later:
 def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     """Write rows, each for its subscription's current endpoint."""
     for part in _parts(rows):
-        connection.exec_driver_sql(_INSERT_NOTIFICATIONS[connection.dialect.name], (json.dumps(part),))
+        engines.execute(connection, _INSERT_NOTIFICATIONS[connection.dialect.name], json.dumps(part))
 
 
 def _parts(rows: Sequence[Row]) -> Iterator[Sequence[object]]:

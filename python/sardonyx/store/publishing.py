@@ -54,13 +54,7 @@ class PublishPolicy:
 @contextmanager
 def transaction(database: Database, policy: PublishPolicy, version: int, generation: int = 0) -> Iterator[Transaction]:
     """Commits what is published in it, or nothing. The subscriptions that match are at least of this `version`."""
-    with database.writing() as connection:
-        if connection.dialect.name == "postgresql":
-            # A PostgreSQL that matches by itself must skip these documents.
-            connection.exec_driver_sql(
-                "SELECT set_config('sardonyx.is_publishing', 'yes', true), "
-                "set_config('sardonyx.publishing_schema', current_schema(), true)"
-            )
+    with database.writing(publishes=True) as connection:
         yield Transaction(connection, policy, version, generation)
 
 
@@ -130,7 +124,8 @@ class Transaction:
         fan_outs: list[FanOut] = []
 
         def add(own: list[Row]) -> None:
-            rows.extend(row for earlier in fan_outs for row in earlier.rows())
+            for earlier in fan_outs:
+                rows.extend(earlier.rows())
             fan_outs.clear()
             rows.extend(own)
 
@@ -139,11 +134,13 @@ class Transaction:
             complete, results = caused.get(name, []), found.results.get(name, {})
             matched = found.ids.get(name) or [each.subscription_id for each in complete if each.document_id == name]
             ids = self.policy.select(document, matched)
-            if complete:
+            if complete and ids is matched:
+                ids = ()
+            elif complete:
                 chosen, covered = set(ids), set(matched)
                 complete = [each for each in complete if each.document_id != name or each.subscription_id in chosen]
                 ids = [each for each in ids if each not in covered]
-            notified[name] = (*(each.subscription_id for each in complete), *ids)
+            notified[name] = (*[each.subscription_id for each in complete], *ids)
             if complete or results:
                 own = _rows(complete, numbers) + [(number, name, each, results.get(each), None) for each in ids]
                 add(share_results(self.connection, own, self.policy.result_copies_bytes))

@@ -46,7 +46,8 @@ def atom(service: Service, subscription_id: str, notifications: Sequence[StoredN
         entry = SubElement(feed, "entry")
         _add(entry, id=f"urn:sardonyx:{each.notification_id}", title=title, updated=each.notified_at.isoformat())
         SubElement(entry, "link", href=link)
-        _add(entry, summary=each.result or "\n".join((*facts.summary, *end)) or title)
+        derived = (each.payload or b"").decode(errors="replace")
+        _add(entry, summary=each.result or "\n".join((*facts.summary, *end)) or derived or title)
     for child in feed:
         child.tail = "\n"
     text = FORBIDDEN_CHARACTERS.sub(" ", tostring(feed, encoding="unicode"))
@@ -63,13 +64,14 @@ def _facts(service: Service, notification: StoredNotification) -> Facts:
     profile = service.profile(notification.stream)
     is_known = profile is not None or any(each.feed for each in service.settings.stream(notification.stream).sources)
     document = service.document(notification.document) if is_known and notification.document is not None else None
-    if document is None or document.payload is None:
+    payload = notification.payload if document is None else document.payload  # what a join published has no number
+    if payload is None:
         return _UNKNOWN
     try:
         # RSS and Atom mix in one stream.
-        if (profile is None or profile.name in ROOTS) and (entry := entry_content(document.payload)):
+        if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
             title = entry.title or " ".join((entry.text or "")[:_TITLE_CHARACTERS].split())
             return Facts(None, None, title, entry.link, (entry.text,) if entry.text else ())
-        return _UNKNOWN if profile is None else profile.facts(document.payload)
+        return _UNKNOWN if profile is None else profile.facts(payload)
     except DocumentError:
         return _UNKNOWN
