@@ -1,4 +1,4 @@
-"""Keeps tests on loopback: Python sockets refuse other addresses, and the resolver refuses other names.
+"""Keeps tests on loopback: Python sockets refuse other addresses, and the system's resolver and c-ares other names.
 
 Each refusal is appended to the file that `LOG_VARIABLE` names, so that a test fails even if the code under test
 swallows the error or runs in a child process. A child without that variable, such as a package installer, is not
@@ -12,6 +12,8 @@ import functools
 import ipaddress
 import os
 import socket
+import sys
+from importlib.machinery import PathFinder
 
 LOG_VARIABLE = "LOOPBACK_GUARD_LOG"
 
@@ -66,6 +68,42 @@ def guard_resolver(function, *, reverse=False):
     return guarded
 
 
+def guard_cares(method, *, knows_localhost=False):
+    """Guard a method of `pycares.Channel`: only a test's own name server is asked. One on port 53 may forward."""
+
+    @functools.wraps(method)
+    def guarded(channel, host, *arguments, **options):
+        servers = [server.rpartition(":") for server in channel.servers]
+        is_own = servers and all(address == "127.0.0.1" and port != "53" for address, _, port in servers)
+        if not is_own and not (knows_localhost and host == "localhost"):
+            _refuse(f"a look-up of {host!r}", socket.gaierror, socket.EAI_NONAME)
+        return method(channel, host, *arguments, **options)
+
+    return guarded
+
+
+def _guard_channel(channel):
+    for name in ("getaddrinfo", "gethostbyaddr", "getnameinfo", "query", "search"):
+        setattr(channel, name, guard_cares(getattr(channel, name), knows_localhost=name == "getaddrinfo"))
+
+
+class _CaresFinder:
+    """Guards pycares when it is imported. Every aiohttp client resolves with it by default."""
+
+    @staticmethod
+    def find_spec(name, path=None, target=None):
+        if name != "pycares" or (spec := PathFinder.find_spec(name, path, target)) is None:
+            return None
+        execute = spec.loader.exec_module
+
+        def execute_and_guard(module):
+            execute(module)
+            _guard_channel(module.Channel)
+
+        spec.loader.exec_module = execute_and_guard
+        return spec
+
+
 def is_installed():
     """Whether this process is guarded."""
     return hasattr(socket.socket.connect, "__wrapped__") and hasattr(socket.getaddrinfo, "__wrapped__")
@@ -81,3 +119,7 @@ def install():
         setattr(socket, name, guard_resolver(getattr(socket, name)))
     for name in ("gethostbyaddr", "getnameinfo"):
         setattr(socket, name, guard_resolver(getattr(socket, name), reverse=True))
+    if "pycares" in sys.modules:
+        _guard_channel(sys.modules["pycares"].Channel)
+    else:
+        sys.meta_path.insert(0, _CaresFinder)

@@ -5,6 +5,7 @@ import subprocess
 import sys
 from unittest.mock import Mock
 
+import pycares
 import pytest
 
 from tests.support import loopback
@@ -41,3 +42,19 @@ def test_tests_and_their_child_processes_are_guarded(repository):
     assert loopback.is_installed()
     program = "from tests.support import loopback; print(loopback.is_installed())"
     assert subprocess.check_output([sys.executable, "-c", program], cwd=repository, text=True) == "True\n"
+
+
+@pytest.mark.parametrize("servers", [[], ["127.0.0.1"], ["127.0.0.1:53"], ["127.0.0.1:5300", "192.0.2.1:5300"]])
+def test_cares_asks_only_a_tests_own_name_server(servers, refusals):
+    resolve = Mock()
+    with pytest.raises(socket.gaierror, match="tests stay on loopback"):
+        loopback.guard_cares(resolve)(Mock(servers=servers), "host.invalid")
+    assert refusals.read() == "a look-up of 'host.invalid'\n"
+    loopback.guard_cares(resolve)(Mock(servers=["127.0.0.1:5300"]), "host.invalid")
+    resolve.assert_called_once()
+
+
+def test_cares_is_guarded_here_and_in_child_processes():
+    assert pycares.Channel.getaddrinfo.__code__.co_name == "guarded"
+    program = "import pycares; print(pycares.Channel.getaddrinfo.__code__.co_name)"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "guarded\n"
