@@ -189,31 +189,38 @@ class Profile(Settings, frozen=True):
         """A sample document."""
         return Path(self.folder, "samples", name).read_bytes()
 
-    def facts(self, payload: bytes | str) -> Facts:
-        """What a document says of itself. Raises `DocumentError` for one that cannot be read."""
-        found = {result.subscription_id: result.nodes for result in self._facts_reader.match(payload, nodes=True)}
+    def facts(self, payload: bytes | str, *, brief: bool = False) -> Facts:
+        """What a document says of itself. Raises `DocumentError` for one that cannot be read.
 
-        def texts(place: str) -> list[str]:
-            named = (found.get(f"{place} {number}", ()) for number in range(len(getattr(self.document, place))))
-            return [text for nodes in named if nodes and (text := _line(nodes[0]))]
-
-        roots = [node for number in range(len(self.document.root)) for node in found.get(f"root {number}", ())]
-        types = [re.split(r"[/:]", node.path)[-1].partition("[")[0] for node in roots]
-        sender = next(iter(texts("sender")), None)
+        `brief` is faster, and may leave out title, link, summary and end.
+        """
+        reader = self._brief_reader if brief else self._facts_reader
+        texts: dict[str, list[str]] = {}
+        first: dict[str, str] = {}
+        types = []
+        # This runs for each published document, and `Broker.match` would take twice as long.
+        for name, nodes in reader.index.match_nodes(single(payload)[0], None, "naive", 1):
+            place = name.partition(" ")[0]
+            if nodes and place == "root":
+                types.append(nodes[0]["path"].rpartition("/")[2].rpartition(":")[2].partition("[")[0])
+            elif nodes and (text := " ".join(nodes[0]["value"].split())):
+                texts.setdefault(place, []).append(text)
+                first.setdefault(place, text)
+        sender, references = first.get("sender"), texts.get("references")
         return Facts(
-            "/".join(texts("id")) or None,
-            next(filter(None, map(read_time, texts("time"))), None),
-            next(iter(texts("title")), None),
-            next(iter(texts("link")), None),
-            tuple(texts("summary")),
-            next(filter(None, map(read_time, texts("end"))), None),
+            "/".join(texts.get("id", ())) or None,
+            next(filter(None, map(read_time, texts.get("time", ()))), None),
+            first.get("title"),
+            first.get("link"),
+            tuple(texts.get("summary", ())),
+            next(filter(None, map(read_time, texts.get("end", ()))), None),
             # Feed entries need no id.
-            is_recognised=bool(roots if self.document.root else texts("id") or (self.feed and texts("title"))),
+            is_recognised=bool(types if self.document.root else "id" in texts or (self.feed and "title" in texts)),
             sender=sender,
-            qualifiers=(*types, *texts("qualifiers")),
-            references=tuple(_references(" ".join(texts("references")), sender)),
-            is_cancellation=bool(texts("cancellation")),
-            status=next(iter(texts("status")), None),
+            qualifiers=(*types, *texts.get("qualifiers", ())),
+            references=tuple(_references(" ".join(references), sender)) if references else (),
+            is_cancellation="cancellation" in texts,
+            status=first.get("status"),
         )
 
     def documents(
@@ -255,14 +262,14 @@ class Profile(Settings, frozen=True):
     def mismatch(self, payload: bytes | str) -> str | None:
         """A warning for a document of another format; None for all others, malformed ones included. Thread-safe."""
         try:
-            if self.facts(payload).is_recognised:
+            if self.facts(payload, brief=True).is_recognised:
                 return None
         except DocumentError:
             return None
         root = root_name(payload) or "?"
         is_envelope = any(each.root == root for each in self.envelopes)
         advice = (
-            "this envelope holds no document of that format, or was not unwrapped"
+            "this envelope holds no document of that format, or was kept whole (see the stream setting `unwrap`)"
             if is_envelope
             else "check its format and namespace"
         )
@@ -310,12 +317,17 @@ class Profile(Settings, frozen=True):
         return self._reader([place for place in Places.model_fields if place not in _AREA_PLACES], 1)
 
     @cached_property
+    def _brief_reader(self) -> Broker:
+        unread = (*_AREA_PLACES, "link", "summary", "end", *(() if self.feed else ("title",)))
+        return self._reader([place for place in Places.model_fields if place not in unread], 1)
+
+    @cached_property
     def _area_reader(self) -> Broker:
         return self._reader(_AREA_PLACES, _AREA_NODES + 1)
 
     def _reader(self, places: Sequence[str], nodes: int) -> Broker:
         queries = (
-            (f"{place} {number}", query, "xpath", self.prefixes())
+            (f"{place} {number:04}", query, "xpath", self.prefixes())  # matches are sorted by id
             for place in places
             for number, query in enumerate(getattr(self.document, place))
         )
@@ -359,10 +371,6 @@ def _references(text: str, own_sender: str | None) -> Iterator[tuple[str | None,
         for start in range(0, len(fields) - 1, 3):
             sender, name, *time = fields[start : start + 3]
             yield sender or own_sender, name, read_time("".join(time))
-
-
-def _line(node: MatchedNode) -> str:
-    return " ".join(node.value.split())
 
 
 def read_time(text: str) -> datetime | None:

@@ -159,7 +159,7 @@ class Publisher:
             with transaction(self._store, policy, version, index.broker.generation) as publishing:
                 references = References(population.streams, Lookup(publishing))
                 recipients = Recipients(references, population.areas, population.find)
-                published = batch.publish(publishing, self._match)
+                published = batch.publish(publishing, self._match, references, recipients)
         except BaseException:
             # Joins have met documents that are not there.
             self._joins.restore()

@@ -38,6 +38,7 @@ from sardonyx.service.delivery.log import Log
 from sardonyx.service.formats.intake import Intake
 from sardonyx.service.formats.recipients import DraftRecipient, Recipients
 from sardonyx.service.formats.references import UNSTORED, References
+from sardonyx.service.formats.upgrade import adopt_stored
 from sardonyx.service.imports import with_options
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
@@ -151,6 +152,7 @@ class Service(Queries):
     async def start(self) -> None:
         """Begin to deliver. Raises `SettingsError` as `claim` does."""
         await asyncio.to_thread(self.claim)
+        await asyncio.to_thread(adopt_stored, self.references)
         await self.log.start()
         await self.delivery.start()
         self._tasks = [
@@ -394,6 +396,7 @@ class Service(Queries):
         delayed = cache(self.all_delayed)  # most calls need none
         recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
         match(self.store, recipients.select, self.settings.broker, result_copies_bytes=self._copies_bytes)
+        recipients.forward()
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

@@ -89,9 +89,16 @@ class StreamSettings(Settings, frozen=True):
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
     sources: tuple[SourceSettings, ...] = Field(default=(), description="Where documents come from, besides the API.")
     keep_days: float | None = Field(default=30, gt=0, description="Days that documents are kept. `null`: for ever.")
-    unwrap: bool = Field(default=True, description="Whether documents are taken out of the profile's envelopes.")
+    unwrap: bool | None = Field(
+        default=None,
+        description="Whether documents are taken out of the profile's envelopes. `null`: yes, except that HTTP "
+        "publishing keeps an SBDH whole, and any envelope for which the publisher gives an id.",
+    )
     follow_references: bool = Field(
         default=True, description="Whether updates and cancellations reach the recipients of their alert."
+    )
+    follow_without_result: bool = Field(
+        default=False, description="Whether they also reach a transformation whose result for them is empty."
     )
     geocodes: Path | None = Field(default=None, description="A GeoJSON file with the areas that geocodes stand for.")
     geocode_properties: Mapping[str, str] = Field(

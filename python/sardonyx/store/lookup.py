@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping
+import json
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
@@ -15,7 +16,10 @@ from sardonyx.store.database import Database
 from sardonyx.store.documents import is_storable
 from sardonyx.store.publishing import Transaction
 
-__all__ = ["Found", "Lookup"]
+__all__ = ["Found", "Lookup", "StatedId"]
+
+StatedId = tuple[str | None, str]
+"""A sender and the id that it gave."""
 
 _IDS = 500
 _NAMESAKES = 100
@@ -32,6 +36,18 @@ _BY_ALIAS = (
     .order_by(_alias.document.desc())
     .limit(_NAMESAKES)
 )
+# Plain SQL, since these two run in every transaction that publishes an alert.
+_ADD_ALIASES = {
+    "sqlite": "INSERT OR IGNORE INTO sardonyx_document_alias (document, alias) "
+    "SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]') FROM json_each(?)",
+    "postgresql": "INSERT INTO sardonyx_document_alias (document, alias) "
+    "SELECT (value ->> 0)::bigint, value ->> 1 FROM json_array_elements(%s::json) ON CONFLICT DO NOTHING",
+}
+_KNOWN_ALIASES = {
+    dialect: f"SELECT value FROM {rows} WHERE EXISTS (SELECT 1 FROM sardonyx_document_alias WHERE alias = value)"
+    for dialect, rows in (("sqlite", "json_each(?)"), ("postgresql", "json_array_elements_text(%s::json)"))
+}
+_NO_BOUND = 2**63 - 1
 
 
 class Found(NamedTuple):
@@ -42,7 +58,7 @@ class Found(NamedTuple):
 
 
 class Lookup:
-    """Reads from a store, or inside a publish transaction, whose own documents it then sees."""
+    """Works on a store, or inside a publish transaction, whose own documents it then sees."""
 
     def __init__(self, source: Database | Transaction) -> None:
         self._source = source
@@ -59,14 +75,55 @@ class Lookup:
     def by_stated_id(self, stream: str | None, sender: str | None, name: str, before: int) -> list[Found]:
         """Documents below a number that have an id, or were given it with this sender as an alias."""
         direct = [each for each in self.by_ids(stream, [name]).values() if each.number < before]
-        return [*direct, *self._read(_BY_ALIAS, stream, alias=_digest(sender, name), before=before)]
+        aliased = self._read(_BY_ALIAS, stream, alias=_digest(sender, name), before=before)
+        return list({each.number: each for each in (*direct, *aliased)}.values())
 
-    def add_aliases(self, aliases: Mapping[int, tuple[str | None, str]]) -> None:
-        """Record sender and stated id of new documents, by number. Only inside a transaction."""
-        rows = [{"document": number, "alias": _digest(*alias)} for number, alias in aliases.items()]
+    def add_aliases(self, aliases: Mapping[int, Sequence[StatedId]]) -> None:
+        """Record, by number, the stated id of documents and then the ids that they refer to."""
+        rows = [
+            (number, (">" if position else "") + _digest(*each))
+            for number, ids in aliases.items()
+            for position, each in enumerate(ids)
+        ]
         if rows:
-            with self._connection() as connection:
-                connection.execute(sa.insert(tables.document_alias), rows)
+            with self._connection(writes=True) as connection:
+                connection.exec_driver_sql(_ADD_ALIASES[connection.dialect.name], (json.dumps(rows),))
+
+    def without_aliases(self, stream: str, newest: int) -> Iterator[list[Found]]:
+        """Those of a stream's newest documents that `add_aliases` was not called for, some at a time."""
+        recent = sa.select(_document.number).where(_document.stream == stream).order_by(_document.number.desc())
+        number = recent.limit(newest).subquery().c.number
+        with self._connection() as connection:
+            numbers = connection.scalars(sa.select(number).where(~sa.exists().where(_alias.document == number))).all()
+        for start in range(0, len(numbers), _NAMESAKES):
+            yield list(self._read(_IN_STREAM.where(_document.number.in_(numbers[start : start + _NAMESAKES])), stream))
+
+    def referenced(self, ids: Iterable[StatedId]) -> set[StatedId]:
+        """Those of some ids that a stored document, of any stream, refers to."""
+        wanted = {f">{_digest(*each)}": each for each in ids}
+        if not wanted:
+            return set()
+        with self._connection() as connection:
+            found = connection.exec_driver_sql(_KNOWN_ALIASES[connection.dialect.name], (json.dumps(list(wanted)),))
+            return {wanted[alias] for (alias,) in found.all()}
+
+    def referring_to(self, stream: str | None, stated: StatedId) -> list[Found]:
+        """The documents that refer to an id."""
+        return list(self._read(_BY_ALIAS, stream, alias=f">{_digest(*stated)}", before=_NO_BOUND))
+
+    def notify(self, rows: Sequence[notifications.Row]) -> None:
+        """Log further notifications of stored documents."""
+        if rows:
+            with self._connection(writes=True) as connection:
+                notifications.append(connection, notifications.Backlog.read(connection), rows, ())
+
+    def subscriptions_with(self, stream: str, namespaces: Mapping[str, str], limit: int) -> list[str]:
+        """The subscriptions of a stream that have exactly these namespaces."""
+        known = tables.subscription.c
+        is_same = sa.func.replace(known.namespaces, " ", "") == json.dumps(namespaces, separators=(",", ":"))
+        asked = sa.select(known.subscription_id).where(known.stream == stream, is_same, ~known.ignore_namespaces)
+        with self._connection() as connection:
+            return list(connection.scalars(asked.limit(limit)))
 
     def recipients(self, number: int) -> list[str]:
         """The subscriptions that were notified of a document."""
@@ -90,9 +147,11 @@ class Lookup:
             rows = connection.execute(statement, {"stream": stream or "", **values}).all()
         return (Found(number, Document(name, payload, stream)) for number, name, payload in rows)
 
-    def _connection(self) -> AbstractContextManager[sa.Connection]:
+    def _connection(self, writes: bool = False) -> AbstractContextManager[sa.Connection]:
         source = self._source
-        return nullcontext(source.connection) if isinstance(source, Transaction) else source.reading()
+        if isinstance(source, Transaction):
+            return nullcontext(source.connection)
+        return source.writing() if writes else source.reading()
 
 
 def _digest(sender: str | None, name: str) -> str:

@@ -178,10 +178,10 @@ document_alias = Table(
     "sardonyx_document_alias",
     metadata,
     Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), primary_key=True),
-    Column("alias", Text, nullable=False),
+    Column("alias", Text, primary_key=True),
     Index(None, "alias", "document"),
 )
-"""A hash of the sender and id that an alert states, if it is stored under another id; references find it by this."""
+"""Hashes of the sender and id that an alert states and, after a `>`, of those that it refers to."""
 
 notification = Table(
     "notification",

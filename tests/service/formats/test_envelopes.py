@@ -12,7 +12,8 @@ from sardonyx.service import Service
 from sardonyx.service.sources.feeds import FeedReader
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
-from tests.service.formats.conftest import Driver
+from tests.service.conftest import client_of, make
+from tests.service.formats.conftest import STREAMS, Driver
 from tests.service.test_sources import Site, run, stored
 from tests.support.formats import FAR, HEADER, HERE, NEAR, SBDH, alert, atom, cancel, edxl, invoice, sbdh, statement
 
@@ -76,6 +77,28 @@ def test_a_posted_envelope_has_one_response(client: TestClient) -> None:
     (line,) = client.post(url, content=json.dumps({"payload": envelope}), headers=headers).json()
     assert line["duplicate"]
     assert client.post(url, content=envelope[:-3]).status_code == 422
+
+
+@pytest.mark.parametrize("unwrap", [None, True])
+def test_uploads_that_stay_whole(tmp_path: Path, unwrap: bool | None) -> None:
+    service = make(tmp_path, streams={name: {**own, "unwrap": unwrap} for name, own in STREAMS.items()})
+    with client_of(service) as client:
+        for method, path, content, wrap in (
+            ("PUT", "ubl/documents/own", invoice("1"), sbdh),
+            ("POST", "ubl/documents", invoice("2"), sbdh),
+            ("PUT", "cap/documents/own", alert("a"), edxl),
+        ):
+            response = client.request(method, f"/v1/streams/{path}", content=wrap(content)).json()
+            assert client.get(f"/v1/documents/{response['number']}").text == (content if unwrap else wrap(content))
+            assert ("`unwrap`" in response.get("warning", "")) == (not unwrap)
+        assert client.put("/v1/streams/camt/documents/own", content=HEADER + statement()).status_code == 200
+
+
+@pytest.mark.parametrize("query", ["//*[. = 'harbour']", "/*[contains(., 'harbour')]", "//text()[. = 'harbour']"])
+def test_wildcards_reach_the_header(driver: Driver, query: str) -> None:
+    driver.subscribe("s", query, stream="ubl")
+    driver.post(sbdh(invoice("1")), sbdh(invoice("2"), "farm"), stream="ubl")
+    assert driver.received("s") == ["1"]
 
 
 @pytest.mark.parametrize("has_join", [False, True])

@@ -14,6 +14,8 @@ from tests.support.formats import alert, invoice, sbdh, statement
 from tests.support.shared_data import DATA, needs_data
 
 CII = Profile.load("ubl").sample("crane-cii.xml").decode()
+ORDER = invoice(root="Order").replace("AccountingSupplierParty", "BuyerCustomerParty")
+PAGE = statement().replace("</MsgId>", "</MsgId><MsgPgntn><PgNb>1</PgNb></MsgPgntn>")
 
 
 @pytest.mark.parametrize(
@@ -24,6 +26,8 @@ CII = Profile.load("ubl").sample("crane-cii.xml").decode()
         pytest.param("ubl", "1", invoice(), invoice(root="CreditNote"), id="types"),
         pytest.param("ubl", "Morven Crane Hire/C-2026-31", CII, CII.replace(">380<", ">381<"), id="type codes"),
         pytest.param("camt", "S-7", statement(), statement(account="815"), id="accounts"),
+        pytest.param("camt", "S-7", PAGE, PAGE.replace("<PgNb>1", "<PgNb>2"), id="pages"),
+        pytest.param("ubl", "1", ORDER, ORDER.replace("mill", "forge"), id="buyers"),
     ],
 )
 def test_equal_numbers(driver: Driver, stream: str, name: str, first: str, second: str) -> None:

@@ -6,11 +6,13 @@ import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
+from sardonyx.service.formats.upgrade import adopt_stored
 from sardonyx.store.notifications import MANY
 from tests.service.formats.conftest import Driver
 from tests.support.formats import FAR, HERE, NEAR, SENDER, SENT, SEVERE, THERE, alert, cancel, refer
 
 CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
+MADE = "for $s in //cap:severity return <s>{$s/text()}</s>"
 CHAIN = (alert("a", NEAR), alert("b", FAR, severity="Minor", kind="Update", references=refer("a")), cancel("c", "b"))
 
 
@@ -19,9 +21,7 @@ CHAIN = (alert("a", NEAR), alert("b", FAR, severity="Minor", kind="Update", refe
 def test_a_chain_is_followed(driver: Driver, way: str, delayed: bool) -> None:
     driver.subscribe("here", SEVERE, HERE, delayed=delayed)
     driver.subscribe("there", SEVERE, THERE, delayed=delayed)
-    driver.subscribe(
-        "made", "for $s in //cap:severity return <s>{$s/text()}</s>", HERE, delayed=delayed, language="xquery"
-    )
+    driver.subscribe("made", MADE, HERE, delayed=delayed, language="xquery")
     if way == "restarts":
         for payload in CHAIN:
             driver.post(payload)
@@ -31,7 +31,36 @@ def test_a_chain_is_followed(driver: Driver, way: str, delayed: bool) -> None:
         step = 1 if way == "together" else -1
         assert [each.document_id for each in driver.post(*CHAIN[::step])] == ["a", "b", "c"][::step]
     assert (driver.received("here"), driver.received("there")) == (["a", "b", "c"], [])
-    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>"), ("c", None)]
+    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>")]
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_transformation_follows_without_a_result_only_on_request(driver: Driver, is_allowed: bool) -> None:
+    driver.restart(follow_without_result=is_allowed)
+    driver.subscribe("made", MADE, language="xquery")
+    driver.post(alert("a", NEAR), cancel("c", "a"))
+    assert driver.log("made")[1:] == ([("c", None)] if is_allowed else [])
+    assert driver.service.explain("made", 2).matched == is_allowed
+
+
+@pytest.mark.parametrize("order", ["cba", "bca", "cab", "acb"])
+def test_messages_that_overtake_their_alert(driver: Driver, order: str) -> None:
+    driver.subscribe("here", SEVERE, HERE)
+    driver.subscribe("later", SEVERE, HERE, delayed=True)
+    driver.subscribe("made", MADE, HERE, language="xquery")
+    driver.subscribe("all", "/cap:alert")
+    for name in order * 2:
+        driver.post(CHAIN["abc".index(name)])
+    assert driver.received("here") == driver.received("later") == ["a", "b", "c"]
+    assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>")]
+    assert driver.received("all") == list(order)
+
+
+def test_a_later_alert_with_a_cancelled_id_is_not_cancelled(driver: Driver) -> None:
+    driver.subscribe("s", SEVERE)
+    driver.post(cancel("c", "a"))
+    driver.post(alert("a", NEAR, sent="2026-03-09T08:00:00+01:00"))
+    assert driver.received("s") == ["a"]
 
 
 def test_ids_of_the_publisher_on_postgresql(database: str, driver: Driver) -> None:
@@ -40,6 +69,10 @@ def test_ids_of_the_publisher_on_postgresql(database: str, driver: Driver) -> No
     driver.subscribe("later", SEVERE, HERE, delayed=True)
     driver.run(driver.service.publish_many([Document(str(at), each, "cap") for at, each in enumerate(CHAIN)]))
     assert driver.received("here") == driver.received("later") == ["0", "1", "2"]
+    driver.service.store.publish([Document("3", cancel("e", "d"), "cap")], driver.service.broker)
+    adopt_stored(driver.service.references)
+    driver.post(alert("d", NEAR))
+    assert driver.received("here")[3:] == driver.received("later")[3:] == ["d", "3"]
 
 
 def test_a_large_fan_out_is_followed_in_order(driver: Driver) -> None:
@@ -84,7 +117,8 @@ def test_a_cancellation_has_the_area_of_its_alert(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("query", [SEVERE, CANCELS])
-def test_explain_backtest_and_delays_agree_with_publishing(driver: Driver, query: str) -> None:
+@pytest.mark.parametrize("ahead", [0, 15])
+def test_explain_backtest_and_delays_agree_with_publishing(driver: Driver, query: str, ahead: int) -> None:
     driver.subscribe("s", query, HERE)
     driver.subscribe("later", query, HERE, delayed=True)
     chance, service, draft = random.Random(4), driver.service, Subscription("draft", query, stream="cap")
@@ -94,14 +128,16 @@ def test_explain_backtest_and_delays_agree_with_publishing(driver: Driver, query
             *chance.choice([(), (NEAR,), (FAR,)]),
             severity=chance.choice(["Severe", "Minor"]),
             kind=chance.choice(["Alert", "Update", "Cancel"]),
-            references=refer(*(str(chance.randrange(at + 2)) for _ in range(chance.randint(1, 2)))),
+            references=refer(*(str(chance.randrange(at + 1 + ahead)) for _ in range(chance.randint(1, 2)))),
         )
         (published,) = driver.post(payload)
         assert published.number is not None
         assert service.explain("s", published.number).matched == bool(published.subscriptions)
         assert service.explain(draft, published.number, area=HERE).matched == bool(published.subscriptions)
     tried = [each.document_id for each in service.backtest(draft, area=HERE).documents]
-    assert tried[::-1] == driver.received("s") == driver.received("later")
+    for received in (driver.received("s"), driver.received("later")):
+        # A message that overtakes its alert is delivered after it, and so out of the order of arrival.
+        assert tried[::-1] == (sorted(received, key=int) if ahead else received)
     assert 0 < len(tried) < 40
 
 

@@ -13,9 +13,11 @@ document:
   # Message ids are unique only for one bank and customer.
   id: [//camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
   sender: [//camt:Acct/camt:Id/camt:IBAN, //camt:Acct/camt:Id/camt:Othr/camt:Id]
-  # Without an IBAN, an account number is unique only within its bank.
-  qualifiers: >-
-    //camt:Acct[not(camt:Id/camt:IBAN)]/camt:Svcr//*[self::camt:BIC or self::camt:BICFI or self::camt:MmbId]
+  qualifiers:
+    # The pages of one message may share its id.
+    - //camt:GrpHdr/camt:MsgPgntn/camt:PgNb
+    # Without an IBAN, an account number is unique only within its bank.
+    - //camt:Acct[not(camt:Id/camt:IBAN)]/camt:Svcr//*[self::camt:BIC or self::camt:BICFI or self::camt:MmbId]
   time: //camt:GrpHdr/camt:CreDtTm
   title: [//camt:Acct/camt:Ownr/camt:Nm, //camt:Acct/camt:Id/camt:IBAN, //camt:GrpHdr/camt:MsgId]
 

@@ -18,6 +18,12 @@ document:
     - /rsm:*/*/*/ram:SellerTradeParty/ram:Name
     - /rsm:*/rsm:ExchangedDocument/ram:ID
   sender:
+    # Other documents than invoices are numbered by other parties.
+    - >-
+      (/ubl:*/cac:SenderParty | /ubl:DespatchAdvice/cac:DespatchSupplierParty/cac:Party | /ubl:Catalogue/cac:ProviderParty
+      | /ubl:OrderResponse/cac:SellerSupplierParty/cac:Party
+      | (/ubl:Order | /ubl:OrderChange | /ubl:OrderCancellation)/cac:BuyerCustomerParty/cac:Party)
+      /*[self::cbc:EndpointID or self::cac:PartyIdentification or self::cac:PartyName]
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyTaxScheme/cbc:CompanyID
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/cac:PartyLegalEntity/cbc:CompanyID
     - /ubl:*/cac:AccountingSupplierParty/cac:Party/cbc:EndpointID
@@ -42,6 +48,7 @@ envelopes:
   - root: StandardBusinessDocument
     namespace: http://www.unece.org/cefact/namespaces/StandardBusinessDocumentHeader
     documents: /env:*/*[not(self::env:StandardBusinessDocumentHeader)]
+    keep_uploads: true  # receivers route by the header, and an upload leaves no other copy of it
 
 examples:
   - title: More than 10,000 to pay
@@ -54,8 +61,8 @@ examples:
     query: //cac:AccountingCustomerParty//cbc:EndpointID[. = '0088:4000001000005']
     matches: [machine.xml, paper-returned.xml]
   - title: Credit notes
-    query: /ubl:CreditNote
+    query: //ubl:CreditNote
     matches: [paper-returned.xml]
   - title: Without a reference of the buyer
-    query: /ubl:Invoice[not(cbc:BuyerReference or cac:OrderReference)]
+    query: //ubl:Invoice[not(cbc:BuyerReference or cac:OrderReference)]
     matches: [paper.xml]

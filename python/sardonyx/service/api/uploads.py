@@ -194,8 +194,11 @@ class Upload:
         is_envelope = intake.may_be_envelope(self._stream, payload)
         if (given and not is_envelope) or len(payload) > limit:
             return whole
-        has_profile = self._service.profile(self._stream) is not None
-        if has_profile and (not is_storable(name) or self._is_stored(name, payload)):
+        if is_envelope and (
+            intake.keeps_upload(self._stream, payload, bool(given))
+            or not is_storable(name)
+            or self._is_stored(name, payload)
+        ):
             return whole
         try:
             found = intake.documents(self._stream, payload, name, self._limits if is_envelope else None)
@@ -207,12 +210,14 @@ class Upload:
             if given and isinstance(each, Incoming):
                 own = f"{given}#{position}" if position else given
                 found[position] = replace(each, document_id=own, has_stated_id=False)
+            elif not is_envelope and isinstance(each, Incoming):
+                return [replace(each, timestamp=document.timestamp, former_id=name)]
         if is_envelope:  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return [replace(each, timestamp=document.timestamp) for each in found]
 
     def _is_stored(self, name: str, payload: bytes | str) -> bool:
-        """Whether this is a retry of a payload that was stored before its profile could unwrap or identify it."""
+        """Whether this is a retry of an envelope that was stored whole."""
         number = self._service.document_number(self._stream, name)
         return number is not None and payload_of(self._service.store, number) == as_bytes(payload)
 

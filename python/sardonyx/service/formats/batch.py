@@ -6,9 +6,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from sardonyx.model import Document
-from sardonyx.service.formats.identity import Incoming, ProfileOf, causal_order, disambiguate, facts_of
+from sardonyx.service.formats.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
+from sardonyx.service.formats.recipients import Recipients
+from sardonyx.service.formats.references import References
 from sardonyx.store.documents import runs
-from sardonyx.store.lookup import Lookup
+from sardonyx.store.lookup import Found
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
 from sardonyx.store.records import Published
@@ -21,41 +23,39 @@ class Batch:
 
     def __init__(self, documents: Sequence[Document], profile_of: ProfileOf) -> None:
         self._profile_of = profile_of
-        self._documents = [self._read(each) for each in documents]
+        self._documents = [incoming(each, profile_of(each.stream)) for each in documents]
 
-    def publish(self, transaction: Transaction, match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
+    def publish(
+        self,
+        transaction: Transaction,
+        match: Callable[[Sequence[Document]], Matches],
+        references: References,
+        recipients: Recipients,
+    ) -> list[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
         if not any(isinstance(each, Incoming) for each in self._documents):
             return [each for run in runs(self._documents) for each in transaction.publish(run, match)]
-        lookup, order = Lookup(transaction), causal_order(self._documents)
+        lookup, order = references.lookup, causal_order(self._documents)
         documents = disambiguate([self._documents[position] for position in order], self._profile_of, lookup)
         published: list[Published] = []
         for run in _independent_runs(documents):
             results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
-            published += self._finish(run, results, lookup)
+            published += self._finish(run, results, references)
+            recipients.forward()
         return [each for _, each in sorted(zip(order, published, strict=True))]
 
-    def _read(self, document: Document) -> Document:
-        profile = self._profile_of(document.stream)
-        if profile is None or isinstance(document, Incoming):
-            return document
-        facts = facts_of(document, profile)
-        return Incoming(document.document_id, document.payload, document.stream, document.timestamp, facts)
-
-    def _finish(self, run: Sequence[Document], results: list[Published], lookup: Lookup) -> list[Published]:
-        """Flag unrecognised documents, and let references find those that are stored under another id."""
-        aliases = {}
+    def _finish(self, run: Sequence[Document], results: list[Published], references: References) -> list[Published]:
+        """Flag unrecognised documents, and let references find the new ones."""
+        followed = set(filter(references.are_followed, {each.stream for each in run}))
+        new = []
         for position, (document, result) in enumerate(zip(run, results, strict=True)):
-            profile = self._profile_of(document.stream)
-            facts = facts_of(document, profile)
-            if profile is None or facts is None or result.number is None:
+            if not isinstance(document, Incoming) or document.facts is None or result.number is None:
                 continue
-            stated = facts.document_id or document.document_id
-            if not facts.is_recognised:
+            if not document.facts.is_recognised and (profile := self._profile_of(document.stream)):
                 results[position] = replace(result, warning=profile.mismatch(document.payload or b""))
-            elif profile.document.references and not result.is_duplicate and stated != document.document_id:
-                aliases[result.number] = (facts.sender, stated)
-        lookup.add_aliases(aliases)
+            if document.stream in followed and not result.is_duplicate:
+                new.append(Found(result.number, document))
+        references.record(new)
         return results
 
 

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
@@ -14,7 +15,7 @@ from sardonyx.profiles import Facts, Profile
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.lookup import Lookup
 
-__all__ = ["Incoming", "ProfileOf", "causal_order", "disambiguate", "facts_of", "fingerprint"]
+__all__ = ["Incoming", "ProfileOf", "causal_order", "disambiguate", "facts_of", "fingerprint", "incoming"]
 
 ProfileOf = Callable[[str | None], Profile | None]
 """Gives the profile of a stream."""
@@ -32,6 +33,8 @@ class Incoming(Document):
     """Subscriptions that get it because of its envelope, with the results of transformations."""
     was_wrapped: bool = False
     """Whether it was taken out of an envelope."""
+    former_id: str | None = None
+    """The id that it has if it was stored before its profile could read the stated one."""
 
 
 def facts_of(document: Document, profile: Profile | None) -> Facts | None:
@@ -39,8 +42,16 @@ def facts_of(document: Document, profile: Profile | None) -> Facts | None:
     if isinstance(document, Incoming):
         return document.facts
     with suppress(DocumentError):
-        return None if profile is None or document.payload is None else profile.facts(document.payload)
+        return None if profile is None or document.payload is None else profile.facts(document.payload, brief=True)
     return None
+
+
+def incoming(document: Document, profile: Profile | None) -> Document:
+    """A document with its facts, so that they are read once; unchanged without a profile."""
+    if profile is None or isinstance(document, Incoming):
+        return document
+    facts = facts_of(document, profile)
+    return Incoming(document.document_id, document.payload, document.stream, document.timestamp, facts)
 
 
 def fingerprint(payload: bytes | str) -> str:
@@ -54,34 +65,54 @@ def fingerprint(payload: bytes | str) -> str:
 
 def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, lookup: Lookup) -> list[Document]:
     """Give a longer id to each document whose stated id belongs to one of another sender or type."""
-    result: list[Document] = []
-    earlier: dict[tuple[str | None, str], Document] = {}
-    for document in documents:
-        if isinstance(document, Incoming) and document.has_stated_id:
-            name = _unique_id(document, profile_of(document.stream), lookup, earlier)
-            result.append(replace(document, document_id=name, has_stated_id=False))
-        else:
-            result.append(document)
-        earlier.setdefault((document.stream, result[-1].document_id), document)
+    candidates = {
+        position: _candidates(each)
+        for position, each in enumerate(documents)
+        if isinstance(each, Incoming) and each.has_stated_id
+    }
+    result = list(documents)
+    for stream in {documents[position].stream for position in candidates}:
+        positions = [position for position, each in enumerate(documents) if each.stream == stream]
+        stored = lookup.by_ids(stream, {name for position in positions for name in candidates.get(position, ())})
+        taken = {name: each.document for name, each in stored.items()}
+        for position in positions:
+            document = documents[position]
+            if position in candidates:
+                name = _unique_id(document, candidates[position], profile_of(stream), taken)
+                if name != document.document_id and isinstance(document, Incoming):
+                    result[position] = replace(document, document_id=name, has_stated_id=False)
+            taken.setdefault(result[position].document_id, document)
     return result
 
 
-def _unique_id(
-    document: Incoming, profile: Profile | None, lookup: Lookup, earlier: Mapping[tuple[str | None, str], Document]
-) -> str:
-    name, origin = document.document_id, _origin(document.facts)
-    if profile is None or not (profile.document.sender or profile.document.qualifiers):
-        return name
+class _Candidates(NamedTuple):
+    """The ids under which a document may be stored."""
+
+    stated: str
+    former: str
+    longer: str
+    by_content: str
+    """As sources name a reused id."""
+
+
+def _candidates(document: Incoming) -> _Candidates:
+    name = document.document_id
     stem = name if len(name.encode()) <= LONGEST_NAME - 40 else fingerprint(name)
-    longer = f"{stem}~{fingerprint(origin)}"
-    by_content = f"{name}#{fingerprint(as_bytes(document.payload))}"  # as sources name a reused id
-    stored = lookup.by_ids(document.stream, [name, longer, by_content])
-    if longer in stored:
-        return longer  # also when the holder of the short id has expired
-    holder = stored[name].document if name in stored else earlier.get((document.stream, name))
-    if holder is None or holder.payload == document.payload or _origin(facts_of(holder, profile)) == origin:
-        return name
-    return by_content if by_content in stored else longer
+    longer = f"{stem}~{fingerprint(_origin(document.facts))}"
+    return _Candidates(name, document.former_id or name, longer, f"{name}#{fingerprint(as_bytes(document.payload))}")
+
+
+def _unique_id(document: Document, ids: _Candidates, profile: Profile | None, taken: Mapping[str, Document]) -> str:
+    if ids.former in taken and taken[ids.former].payload == as_bytes(document.payload):
+        return ids.former
+    if profile is None or not (profile.document.sender or profile.document.qualifiers):
+        return ids.stated
+    if ids.longer in taken:
+        return ids.longer  # also when the holder of the short id has expired
+    holder = taken.get(ids.stated)
+    if holder is None or _origin(facts_of(holder, profile)) == _origin(facts_of(document, profile)):
+        return ids.stated
+    return ids.by_content if ids.by_content in taken else ids.longer
 
 
 def _origin(facts: Facts | None) -> str:
@@ -91,6 +122,8 @@ def _origin(facts: Facts | None) -> str:
 def causal_order(documents: Sequence[Document]) -> list[int]:
     """The positions of documents, with each referenced one moved before the first that refers to it."""
     facts = [each.facts if isinstance(each, Incoming) else None for each in documents]
+    if not any(own and own.references for own in facts):
+        return list(range(len(documents)))
     positions: dict[tuple[str | None, ...], list[int]] = defaultdict(list)
     for position, own in enumerate(facts):
         # An update that reuses the id of its alert keeps its place.

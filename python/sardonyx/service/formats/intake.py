@@ -24,7 +24,7 @@ __all__ = ["Intake", "Unrecognised"]
 
 _logger = logging.getLogger("sardonyx")
 _CHECKED = 1000
-_WITHOUT_NAMESPACE = re.compile(r"name\(|\*:|(?:^|\bin\s)\s*/\*/")
+_WITHOUT_NAMESPACE = re.compile(r"name\(|\*:|(?:^|\bin\s)\s*/\*/|(?:^|[.(\[\s])//(?:[*@]|text\(|node\()|^[^:]*$")
 """Ways for a query to reach into an envelope without naming it."""
 
 
@@ -54,14 +54,14 @@ class Intake:
             return [Document(name, payload, stream)]
         contents = profile.unwrap(payload, limits or self._settings.broker.limits) if self._envelopes(stream) else []
         if not contents:
-            facts = profile.facts(payload)
+            facts = profile.facts(payload, brief=True)
             stated = facts.document_id
             return [Incoming(stated or name, payload, stream, facts.timestamp, facts, stated is not None)]
         self._check_deferred(stream)
         matches = self._envelope_matches(stream, payload, contents)
         documents: list[Document] = []
         for content in contents:
-            facts = profile.facts(content)
+            facts = profile.facts(content, brief=True)
             stated = facts.document_id
             own = stated or f"{name[: LONGEST_NAME // 5]}#{fingerprint(content)}"
             documents.append(
@@ -74,6 +74,14 @@ class Intake:
         roots = [each.root for each in self._envelopes(stream)]
         return bool(roots) and root_name(payload) in roots
 
+    def keeps_upload(self, stream: str, envelope: bytes | str, has_id: bool) -> bool:
+        """Whether an envelope from a request stays whole. An id from the publisher names exactly the bytes sent."""
+        root = root_name(envelope)
+        return self._settings.stream(stream).unwrap is None and any(
+            each.root == root and not each.is_header and (has_id or each.keep_uploads)
+            for each in self._envelopes(stream)
+        )
+
     def again(self, document: Document) -> Document:
         """The document of a dead letter, whose id may be lengthened if it is the one that it states."""
         facts = facts_of(document, self._population.profile(document.stream))
@@ -85,8 +93,8 @@ class Intake:
         """Warnings for a join or delayed subscription that reads an envelope: these see only stored documents."""
         return [
             f"the subscription {subscription.subscription_id!r} reads the envelope {envelope.root}, which the stream "
-            f"{stream!r} removes before joins and delayed subscriptions are matched; query the document inside, or "
-            "set `unwrap: false` for the stream"
+            f"{stream!r} may remove before joins and delayed subscriptions are matched; query the document inside, "
+            "or set `unwrap: false` for the stream"
             for stream in ([subscription.stream] if subscription.stream else self._settings.streams)
             for envelope in self._envelopes(stream)
             if envelope.is_read_by(subscription)
@@ -103,7 +111,7 @@ class Intake:
 
     def _envelopes(self, stream: str) -> Sequence[Envelope]:
         profile = self._population.profile(stream)
-        return profile.envelopes if profile is not None and self._settings.stream(stream).unwrap else ()
+        return profile.envelopes if profile is not None and self._settings.stream(stream).unwrap is not False else ()
 
     def _envelope_matches(self, stream: str, envelope: bytes | str, contents: Sequence[bytes]) -> dict[str, str | None]:
         """The subscriptions that are written against an envelope and match it, with their results."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 
@@ -10,9 +10,10 @@ from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
 from sardonyx.model import Document, Subscription
 from sardonyx.service.areas.selection import Areas, select
-from sardonyx.service.formats.identity import Incoming
+from sardonyx.service.formats.identity import Incoming, causal_order, incoming
 from sardonyx.service.formats.references import References
-from sardonyx.store.lookup import Found
+from sardonyx.store.lookup import Found, StatedId
+from sardonyx.store.notifications import Row
 
 __all__ = ["DraftRecipient", "Recipients"]
 
@@ -34,28 +35,87 @@ class Recipients:
     def __init__(self, references: References, areas: Areas, find: Find) -> None:
         self._references, self._areas, self._find = references, areas, find
         self._unwritten: dict[tuple[str | None, str], Sequence[str]] = {}
+        self._selected: dict[tuple[str | None, str], StatedId] = {}
 
     def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
         """The subscriptions to notify of a stored document."""
-        if isinstance(document, Incoming):
-            matched = self._extended(matched, list(document.envelope_matches), document)
-        ids = _in_area(self._references, document, None, matched, self._areas, self._find)
-        if self._references.are_followed(document.stream):
-            for number, earlier in self._references.of(document):
+        references = self._references
+        if isinstance(document, Incoming) and document.envelope_matches:
+            matched = [*matched, *filter(self._find, sorted(document.envelope_matches.keys() - matched))]
+        ids = _in_area(references, document, None, matched, self._areas, self._find)
+        if references.are_followed(document.stream):
+            document = incoming(document, references.streams.profile(document.stream))
+            stated, *referenced = references.stated_ids(document)
+            for number, earlier in references.of(document) if referenced else ():
                 unwritten = self._unwritten.get((earlier.stream, earlier.document_id), ())
-                ids = self._extended(ids, [*self._references.lookup.recipients(number), *unwritten], document)
-            self._unwritten[document.stream, document.document_id] = ids
+                others = {*references.lookup.recipients(number), *unwritten}.difference(ids)
+                ids = [*ids, *self._followers(others, document, set(matched))]
+            if ids:
+                self._unwritten[document.stream, document.document_id] = ids
+                self._selected[document.stream, document.document_id] = stated
         return ids
 
-    def _extended(self, ids: Sequence[str], more: Sequence[str], document: Document) -> Sequence[str]:
-        new = sorted(set(more).difference(ids)) if more else ()
-        return [*ids, *(name for name in new if _can_follow(self._find(name), document))] if new else ids
+    def forward(self) -> None:
+        """Once the selected notifications are written, add the updates and cancellations that overtook their alert."""
+        selected, self._selected = self._selected, {}
+        lookup = self._references.lookup
+        referenced = lookup.referenced(selected.values())
+        pending = [
+            found
+            for (stream, name), stated in selected.items()
+            if stated in referenced
+            for found in lookup.by_ids(stream, [name]).values()
+        ]
+        if pending:
+            lookup.notify(self._missed(pending))
+
+    def _missed(self, pending: list[Found]) -> list[Row]:
+        """The notifications that the recipients of some documents lack of their successors, in causal order."""
+        references = self._references
+        notified = cache(lambda number: set(references.lookup.recipients(number)))
+        documents: dict[int, Document] = {}
+        rows: dict[int, list[Row]] = {}
+        while pending:
+            found = pending.pop()
+            for number, document in references.successors(found):
+                others = notified(found.number) - notified(number)
+                results = self._results(others, document)
+                if new := self._followers(others, document, results):
+                    notified(number).update(new)
+                    documents[number] = incoming(document, references.streams.profile(document.stream))
+                    own = rows.setdefault(number, [])
+                    own += [(number, document.document_id, name, results.get(name), None) for name in new]
+                    pending.append(Found(number, document))
+        numbers = sorted(rows)
+        return [row for at in causal_order([documents[each] for each in numbers]) for row in rows[numbers[at]]]
+
+    def _results(self, names: Iterable[str], document: Document) -> dict[str, str]:
+        transformations = [each for each in map(self._find, names) if each and each.language == "xquery"]
+        if not transformations:
+            return {}
+        broker = Broker(self._references.streams.settings.broker)
+        broker.register_many(transformations)
+        return broker.match_batch([document]).results()[0]
+
+    def _followers(self, names: Iterable[str], document: Document, matched: Container[str]) -> list[str]:
+        return [
+            name
+            for name in sorted(names)
+            if _can_follow(self._references, self._find(name), document, matched.__contains__)
+        ]
 
 
-def _can_follow(subscription: Subscription | None, document: Document) -> bool:
-    if subscription is None or subscription.language == "xscl":
+def _can_follow(
+    references: References, subscription: Subscription | None, document: Document, has_result: Callable[[str], bool]
+) -> bool:
+    if subscription is None or subscription.language == "xscl" or subscription.stream not in (None, document.stream):
         return False
-    return subscription.stream in (None, document.stream)
+    # The receivers of a transformation rely on `result`.
+    return (
+        subscription.language != "xquery"
+        or references.streams.settings.stream(document.stream).follow_without_result
+        or has_result(subscription.subscription_id)
+    )
 
 
 class DraftRecipient:
@@ -93,29 +153,41 @@ class DraftRecipient:
 
     def followed(self, document: Document, number: int) -> Found | None:
         """A referenced document that it receives, if there is one."""
-        if not _can_follow(self._draft, document):
-            return None
         name, recipients = self._draft.subscription_id, self._references.lookup.recipients
-        for each in self._references.of(document, number):
+        for each in self._referenced(Found(number, document)):
             if name in recipients(each.number) if self._by_log else self._would_receive(each):
                 return each
         return None
 
+    def _referenced(self, found: Found) -> list[Found]:
+        """The documents from which it would follow to this one."""
+        references, (number, document) = self._references, found
+        if not references.are_followed(document.stream):
+            return []
+        document = incoming(document, references.streams.profile(document.stream))
+        named = [*references.of(document, number), *references.late(document, number)]
+        return named if named and _can_follow(references, self._draft, document, lambda _: self._matches(found)) else []
+
     def _would_receive(self, start: Found) -> bool:
-        # Not recursive, since chains can be long. References lead to lower numbers, so there is no cycle.
-        stack: list[tuple[Found, list[Found] | None]] = [(start, None)]
-        while stack:
-            found, earlier = stack.pop()
-            if earlier is not None:
-                self._received[found.number] = any(self._received[each.number] for each in earlier)
-            elif found.number not in self._received:
-                self._received[found.number] = self._matches(found)
-                if not self._received[found.number]:
-                    earlier = self._references.of(found.document, found.number)
-                    stack += [(found, earlier), *((each, None) for each in earlier)]
-        return self._received[start.number]
+        # Not recursive, since chains can be long.
+        reached_from: dict[int, int | None] = {start.number: None}
+        pending = [start]
+        while pending:
+            found = pending.pop()
+            known = self._received.get(found.number)
+            if known or (known is None and self._matches(found) and self.is_in_area(found.document, found.number)):
+                number: int | None = found.number
+                while number is not None:
+                    self._received[number], number = True, reached_from[number]
+                return True
+            for each in self._referenced(found) if known is None else ():
+                if each.number not in reached_from:
+                    reached_from[each.number] = found.number
+                    pending.append(each)
+        self._received |= dict.fromkeys(reached_from, False)
+        return False
 
     def _matches(self, found: Found) -> bool:
         with suppress(SardonyxError):  # undecided, so not notified
-            return bool(self._broker().results(found.document)) and self.is_in_area(found.document, found.number)
+            return bool(self._broker().results(found.document))
         return False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from sardonyx.model import Document
@@ -11,7 +11,7 @@ from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
 from sardonyx.service.formats.identity import ProfileOf, facts_of
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.store.lookup import Found, Lookup
+from sardonyx.store.lookup import Found, Lookup, StatedId
 
 __all__ = ["UNSTORED", "References", "Streams"]
 
@@ -42,15 +42,45 @@ class Streams(NamedTuple):
 class References:
     """Resolves references within a stream. Thread-safe if its lookup is.
 
-    A document refers only to those stored before it. Where its `number` is None, it is looked up by the document's id.
+    Where the `number` of a document is None, it is looked up by its id.
     """
 
     def __init__(self, streams: Streams, lookup: Lookup) -> None:
         self.streams, self.lookup = streams, lookup
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
-        """The stored documents that a document updates or cancels."""
+        """The documents that it updates or cancels, and that were stored before it."""
         return list({each.number: each for found in self._resolve(document, number) for each in found}.values())
+
+    def late(self, document: Document, number: int) -> list[Found]:
+        """The documents that it updates or cancels, and that arrived after it."""
+        own = self._facts(document)
+        return [
+            each
+            for sender, name, _ in (own.references[-_REFERENCES:] if own else ())
+            for each in self.lookup.by_stated_id(document.stream, sender, name, UNSTORED)
+            if each.number > number and self._names_exactly(document, each.document)
+        ]
+
+    def successors(self, found: Found) -> list[Found]:
+        """The stored documents that update or cancel one, whenever they arrived."""
+        return [
+            each
+            for each in self.lookup.referring_to(found.document.stream, self.stated_ids(found.document)[0])
+            if (each.number != found.number and self._names_exactly(each.document, found.document))
+            or (each.number > found.number and found.number in dict(self.of(each.document, each.number)))
+        ]
+
+    def stated_ids(self, document: Document) -> list[StatedId]:
+        """The id that a document states, and then those that it refers to."""
+        own = facts_of(document, self.streams.profile(document.stream))
+        if own is None:
+            return [(None, "")]
+        return [(own.sender, own.document_id or ""), *(each[:2] for each in own.references[-_REFERENCES:])]
+
+    def record(self, documents: Iterable[Found]) -> None:
+        """Index stored documents by the ids that they state and refer to."""
+        self.lookup.add_aliases({number: self.stated_ids(document) for number, document in documents})
 
     def area(self, profile: Profile, document: Document, number: int | None = None) -> DocumentArea:
         """The area of a document, or that of the documents that it refers to. Raises `DocumentError`."""
@@ -81,6 +111,13 @@ class References:
 
     def _facts(self, document: Document) -> Facts | None:
         return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None
+
+    def _names_exactly(self, document: Document, other: Document) -> bool:
+        """The time must agree too: a cancellation does not apply to a later alert that reuses the id."""
+        own, its = self._facts(document), self._facts(other)
+        if own is None or its is None or its.timestamp is None or own.status != its.status:
+            return False
+        return (its.sender, its.document_id, its.timestamp) in own.references
 
     def _inherits(self, profile: Profile, document: Document) -> bool:
         facts = self._facts(document)

@@ -91,4 +91,4 @@ def _new(service: Service, documents: Sequence[Document], since: Sequence[int], 
                 break
             if has_final_ids or (known == payload and (number is None or number > before)):
                 break
-    return list(found.values())
+    return [replace(each, has_stated_id=False) if isinstance(each, Incoming) else each for each in found.values()]

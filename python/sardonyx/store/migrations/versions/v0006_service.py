@@ -31,7 +31,7 @@ def _add_document_aliases() -> None:
         name,
         sa.Column("document", NUMBER, nullable=False, autoincrement=False),
         sa.Column("alias", sa.Text, nullable=False),
-        sa.PrimaryKeyConstraint("document", name=f"{name}_pkey"),
+        sa.PrimaryKeyConstraint("document", "alias", name=f"{name}_pkey"),
         sa.ForeignKeyConstraint(["document"], ["document.number"], name=f"{name}_document_fkey", ondelete="CASCADE"),
     )
     op.create_index(f"{name}_alias_document", name, ["alias", "document"])
