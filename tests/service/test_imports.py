@@ -3,8 +3,11 @@
 import gzip
 import io
 import json
+import threading
+import tracemalloc
 import zipfile
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +21,9 @@ from fastapi.testclient import TestClient
 
 from sardonyx.service import Service, create_app
 from sardonyx.store.subscriptions import Registration
+from sardonyx.subscriptions import columns
+from sardonyx.subscriptions.options import FileLimits, Limit, ReadOptions
+from sardonyx.subscriptions.readers import READERS
 from tests.service.conftest import make
 from tests.unit.test_subscription_dialects import workbook
 
@@ -204,6 +210,8 @@ TOO_LARGE: dict[str, tuple[str, Callable[[], str | bytes]]] = {
     "gzip": (CSV, lambda: gzip.compress(f"s,{LONG}\n".encode() * 100) * 20),
     "long line": (LINES, lambda: gzip.compress(b"[" + b"{}," * 3_000_000)),
     "long object": (JSON, lambda: gzip.compress(b'["' + b"x" * 20_000_000)),
+    "unclosed CSV quote": (CSV, lambda: 'id,query\n1,"' + f"{LONG}\n" * 400),
+    "unclosed YAML quote": (YAML, lambda: '- id: "' + f" {LONG}\n" * 400),
     "aliased rows": (YAML, lambda: f'- &a {{id: a, query: "{LONG}"}}\n' + "- *a\n" * 2000),
     "aliases of aliases": (YAML, lambda: "- a0: &a0 x\n" + ALIASES),
     "shared namespaces": (JSON, lambda: json.dumps({"subscriptions": [[1, "/a"]] * 2000, "namespaces": {"p": LONG}})),
@@ -232,6 +240,39 @@ def test_what_unpacks_to_too_much_is_refused(client: TestClient) -> None:
     for kind in (CSV, JSON, YAML, PARQUET, ARROW, XLSX):
         assert send(client, kind, "[" * 100_000 + "]" * 100_000)["status"] == send(client, kind, "")["status"] == 422
     assert send(client, CSV, "id,query\ns,/a")["registered"] == len(exported(client)) == 1
+
+
+@pytest.mark.parametrize("suffix", [".csv", ".jsonl", ".json", ".yaml", ".parquet"])
+def test_an_import_is_not_held_in_memory(suffix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(columns, "BATCH_BYTES", 100_000)
+    row = json.dumps({"id": "s", "query": LONG}) + "\n"
+    text = {".csv": "id,query\n" + f"s,{LONG}\n" * 400, ".yaml": f"- {row}" * 400}.get(suffix, row * 400)
+    (path := tmp_path / f"s{suffix}").write_bytes(parquet(repeated(400)) if suffix == ".parquet" else text.encode())
+    options = ReadOptions(for_service=True, limits=FileLimits(*[Limit(2**30, "")] * 3))
+    assert sum(batch.table.num_rows for batch in READERS[suffix](path, options)) == 400
+    before = pa.total_allocated_bytes()
+    tracemalloc.start()
+    try:
+        in_arrow = max(pa.total_allocated_bytes() - before for _ in READERS[suffix](path, options))
+        assert in_arrow + tracemalloc.get_traced_memory()[1] < len(text) / 2
+    finally:
+        tracemalloc.stop()
+
+
+def test_large_imports_take_turns_and_small_ones_pass(client: TestClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    register, entered, proceed = Service.register_many, threading.Semaphore(0), threading.Event()
+
+    def held(*arguments: Any, **options: Any) -> Any:
+        entered.release()
+        assert proceed.wait(120)
+        return register(*arguments, **options)
+
+    monkeypatch.setattr(Service, "register_many", held)
+    with ThreadPoolExecutor(3) as pool:
+        reports = [pool.submit(send, client, CSV, "id,query,description\ns,/a," + LONG * n) for n in (5, 5, 0)]
+        running = [entered.acquire(timeout=seconds) for seconds in (60, 60, 0.5)]
+        proceed.set()
+    assert (running, [each.result()["registered"] for each in reports]) == ([True, True, False], [1, 1, 1])
 
 
 def test_limits_are_settings(tmp_path: Path) -> None:

@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import openpyxl
+import pyarrow as pa
+import pyarrow.parquet
 import pytest
 from click.testing import CliRunner
 
@@ -157,6 +159,26 @@ def test_exact_column_names_win(tmp_path: Path) -> None:
     path = write(tmp_path / "s.csv", "Subscription ID,id,QUERY,query\nbilling-7,1,all trips,/trip\n")
     with pytest.warns(UserWarning, match="ignored: 'Subscription ID', 'QUERY'"):
         assert Broker.open(path).match(DOCUMENT) == ["1"]
+
+
+def test_columns_that_releases_ignored_stay_the_users_own(tmp_path: Path) -> None:
+    own = {"Stream": ["Rhine"], "Language": ["German"]}
+    pyarrow.parquet.write_table(pa.table({"id": [" 1"], "query": ["/trip"], **own}), tmp_path / "s.parquet")
+    write(tmp_path / "s.csv", "id,query,Stream,LANGUAGE, note\n 1,/trip,Rhine,German, x\n")
+    for name in ("s.csv", "s.parquet"):
+        broker, report = open_broker(tmp_path / name)
+        assert broker.match(DOCUMENT) == [" 1"]
+        assert "'Stream' is ignored; rename it to 'stream'" in report.warnings[0]
+    for text in ("ID,Query,Stream\n1,/a,s", "id;query;Stream\n1;/a;s", "id,query,Stream,Language\n1,/a,s,XPath"):
+        assert Broker.open(write(tmp_path / "s.csv", text))["1"].stream == "s"
+
+
+def test_a_stray_carriage_return_changes_no_id(tmp_path: Path) -> None:
+    with pytest.warns(UserWarning, match=r"q\.txt:1: a lone CR"):
+        broker = Broker.open(write(tmp_path / "q.txt", "/trip[to\rand @km]\n\r//to\r \n/trip\n"))
+    assert broker.match(DOCUMENT) == ["1", "2", "3"]
+    path = write(tmp_path / "s.jsonl", '{"id": 1,\r"query": "/a"}\n{"id": 2, "query": "/a"}')
+    assert sorted(Broker.open(path)) == ["1", "2"]
 
 
 def test_spaces_around_a_stream_get_a_warning(tmp_path: Path) -> None:

@@ -105,7 +105,7 @@ class Registration:
         max_refused: int | None = None,
     ) -> RegisterReport:
         """Validate all, then write them. Raises `InvalidFieldError` if the endpoint of the whole call is missing."""
-        started, total = time.perf_counter(), 0
+        started, total, compared = time.perf_counter(), 0, 0
         # The source may be slow, and nobody else can write while this does.
         with tempfile.TemporaryFile() as file:
             with pa.ipc.new_stream(file, _STAGED) as staged:
@@ -113,11 +113,13 @@ class Registration:
                     staged.write_table(self._validate(given), part_rows)
                     total += given.table.num_rows + len(given.refused)
                     self._check_refused(max_refused)
+                    if max_refused is not None and total > max(max_refused, 2 * compared):
+                        self._check_refused(max_refused, self._duplicates())
+                        compared = total
                     if on_progress is not None:
                         on_progress(total)
             if max_refused is not None and total > max_refused:
-                ids = pa.chunked_array([chunk for batch in self._batches for chunk in batch.ids.chunks], pa.string())
-                self._check_refused(max_refused, len(ids) - len(ids.unique()))
+                self._check_refused(max_refused, self._duplicates())
             file.seek(0)
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write([part]) for part in reader] if part_rows else []
@@ -128,6 +130,10 @@ class Registration:
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
+
+    def _duplicates(self) -> int:
+        ids = pa.chunked_array([chunk for batch in self._batches for chunk in batch.ids.chunks], pa.string())
+        return len(ids) - len(ids.unique())
 
     def _check_refused(self, most: int | None, duplicates: int = 0) -> None:
         """Bound the memory that dead letters take."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -29,37 +29,47 @@ _MEASURED_BYTES = 128 << 20
 def read_parquet(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.parquet`: columns `subscription_id` (or `id`) and `query`; others than the known ones are ignored."""
     with _opened(path) as raw:
-        file = pyarrow.parquet.ParquetFile(raw)
+        file = pyarrow.parquet.ParquetFile(raw, buffer_size=1 << 20, pre_buffer=False)
         if not file.metadata.num_rows:
             return
-        header = columns.read_header(file.schema_arrow.names, str(path), options, strict=False)
+        header = _header(file.schema_arrow.names, path, options)
         names = [header.cells[position] for position in header.positions.values()]
+        rows = _ROWS
         if options.limits is not None:
-            _check_parquet(raw, file, names, path, options)
-        parts = file.iter_batches(_ROWS if options.limits is None else columns.BATCH_ROWS, columns=names)
-        yield from _batches(parts, header, path, options)
+            rows = _batch_rows(file.metadata.num_rows, _checked_size(raw, file, names, path, options))
+        yield from _batches(file.iter_batches(rows, columns=names), header, path, options)
 
 
 def read_arrow_stream(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """An Arrow IPC stream with the columns of a Parquet file."""
-    with _opened(path) as raw:
+    with _opened(path, pa.memory_map) as raw:
         options.check(path, size=sum(map(_decompressed_size, pa.ipc.MessageReader.open_stream(raw))))
         raw.seek(0)
         table = pa.ipc.open_stream(raw).read_all()
         options.check(path, rows=table.num_rows)
-        header = columns.read_header(table.column_names, str(path), options, strict=False)
+        header = _header(table.column_names, path, options)
         table = table.select(list(header.positions.values()))
-        options.check(path, size=sum(_expanded_size(chunk) for column in table.columns for chunk in column.chunks))
+        size = sum(_expanded_size(chunk) for column in table.columns for chunk in column.chunks)
+        options.check(path, size=size)
         table.validate(full=True)
-        parts = (table.slice(start, columns.BATCH_ROWS) for start in range(0, table.num_rows, columns.BATCH_ROWS))
-        yield from _batches(parts, header, path, options)
+        rows = _batch_rows(table.num_rows, size)
+        yield from _batches((table.slice(at, rows) for at in range(0, table.num_rows, rows)), header, path, options)
+
+
+def _header(names: list[str], path: Path, options: ReadOptions) -> columns.Header:
+    return columns.read_header(names, str(path), options, strict=False, exact=columns.is_exact(names, strict=False))
+
+
+def _batch_rows(rows: int, size: int) -> int:
+    """How many rows of average size fill a batch."""
+    return min(columns.BATCH_ROWS, 1 + rows * columns.BATCH_BYTES // max(size, 1))
 
 
 @contextmanager
-def _opened(path: Path) -> Iterator[pa.NativeFile]:
+def _opened(path: Path, opener: Callable[[bytes], pa.NativeFile] = pa.OSFile) -> Iterator[pa.NativeFile]:
     try:
         # As bytes, because names need not be UTF-8.
-        with pa.OSFile(os.fsencode(path)) as raw:
+        with opener(os.fsencode(path)) as raw:
             yield raw
     except (pa.ArrowException, OSError, struct.error, UnicodeError) as error:
         raise SubscriptionFileError(f"{path}: {error}") from None
@@ -77,7 +87,7 @@ def _batches(
         start += part.num_rows
 
 
-def _check_parquet(raw: pa.NativeFile, file: Any, names: list[str], path: Path, options: ReadOptions) -> None:
+def _checked_size(raw: pa.NativeFile, file: Any, names: list[str], path: Path, options: ReadOptions) -> int:
     groups = [file.metadata.row_group(number) for number in range(file.num_row_groups)]
     options.check(path, rows=sum(group.num_rows for group in groups))
     leaves = [at for at in range(len(file.schema)) if file.schema.column(at).path.partition(".")[0] in names]
@@ -102,6 +112,7 @@ def _check_parquet(raw: pa.NativeFile, file: Any, names: list[str], path: Path, 
             size += _expanded_size(batch.column(0))
             options.check(path, size=size)
     options.check(path, size=size)
+    return int(size)
 
 
 def _expanded_size(array: Any) -> int:

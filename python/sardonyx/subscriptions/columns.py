@@ -19,6 +19,7 @@ from sardonyx.subscriptions.options import ReadOptions
 from sardonyx.subscriptions.tabular import FIELDS, SubscriptionBatch, from_table
 
 __all__ = [
+    "BATCH_BYTES",
     "BATCH_ROWS",
     "HEADER_ROWS",
     "IGNORED_FIELDS",
@@ -30,6 +31,7 @@ __all__ = [
     "field_name",
     "from_columns",
     "from_rows",
+    "is_exact",
     "is_header",
     "places",
     "read_header",
@@ -47,7 +49,7 @@ KNOWN_FIELDS = frozenset((*_COLUMNS, *SERVICE_FIELDS, *IGNORED_FIELDS))
 HEADER_ROWS = 100
 """The header is among so many first rows."""
 BATCH_ROWS = 50_000
-_BATCH_BYTES = 16 << 20
+BATCH_BYTES = 4 << 20
 _MAX_COLUMNS = 16_384
 _IDS = {"id", "subscription_id"}
 _BY_LETTERS = {name.replace("_", ""): name for name in KNOWN_FIELDS}
@@ -71,6 +73,15 @@ def is_header(cells: Sequence[str]) -> bool:
     return "query" in names and bool(names & _IDS)
 
 
+def is_exact(cells: Sequence[str], *, strict: bool = True) -> bool:
+    """Whether a header spells id and query exactly and, if `strict`, has no name that is very close to a field's.
+
+    In plain CSV and Parquet files with such a header, columns like `Stream` are the user's own.
+    """
+    slips = (get_close_matches(cell, _COLUMNS, 1, _MISSPELLED) for cell in cells if cell not in _COLUMNS)
+    return "query" in cells and not _IDS.isdisjoint(cells) and not (strict and any(slips))
+
+
 @dataclass(frozen=True, slots=True)
 class Header:
     """The columns of a file."""
@@ -84,9 +95,9 @@ class Header:
 
 
 def read_header(
-    cells: Sequence[str], place: str, options: ReadOptions, *, title: str = "", strict: bool = True
+    cells: Sequence[str], place: str, options: ReadOptions, *, title: str = "", strict: bool = True, exact: bool = False
 ) -> Header:
-    """Map a header to fields; `title` is the first text above it.
+    """Map a header to fields; `title` is the first text above it. With `exact`, no other spelling counts.
 
     Raises `SubscriptionFileError` for a missing or repeated column and, if `strict`, for one that looks misspelled:
     ignoring `languge` would make filters of transformations.
@@ -95,12 +106,14 @@ def read_header(
         raise SubscriptionFileError(f"{place}: more than {_MAX_COLUMNS:,} columns")
     wanted = (*_COLUMNS, *SERVICE_FIELDS) if options.for_service else _COLUMNS
     # Beside an exact name, another spelling of it is a column of the user's own.
-    exact = {*cells, *(_IDS if _IDS.intersection(cells) else ())}
+    taken = {*cells, *(_IDS if _IDS.intersection(cells) else ())}
     positions: dict[str, int] = {}
-    ignored = []
+    ignored, warnings = [], []
     for position, cell in enumerate(cells):
         name = field_name(cell)
-        if name in wanted and (name == cell or name not in exact):
+        if exact and name in wanted and name not in taken:
+            warnings.append(f"{place}: the column {cell!r} is ignored; rename it to {name!r} if it is that field")
+        elif name in wanted and (name == cell or name not in taken):
             if positions.setdefault(name, position) != position:
                 raise SubscriptionFileError(f"{place}: there must be one column {name!r}, and there are several")
         elif cell.strip() and name not in IGNORED_FIELDS:
@@ -111,7 +124,7 @@ def read_header(
     if not is_header(list(positions)):
         missing = "'subscription_id' or 'id'" if "query" in positions else "'query'"
         raise SubscriptionFileError(f"{place}: there must be one column {missing}; the columns are {_listed(cells)}")
-    warnings = [f"{place}: these columns are ignored: {_listed(ignored)}"] if ignored else []
+    warnings += [f"{place}: these columns are ignored: {_listed(ignored)}"] if ignored else []
     if title:
         warnings.append(f"{place}: the rows above this header are skipped, starting with {title[:60]!r}")
     return Header(cells, positions, tuple(warnings))
@@ -162,7 +175,7 @@ def chunks(sized: Iterable[tuple[_T, int]], path: Path, options: ReadOptions) ->
         total += size
         if options.limits is not None:
             options.check(path, rows=rows, size=total, row_size=size)
-        if len(chunk) == BATCH_ROWS or total - start > _BATCH_BYTES:
+        if len(chunk) == BATCH_ROWS or total - start > BATCH_BYTES:
             yield chunk
             chunk, start = [], total
     if chunk:

@@ -10,9 +10,9 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import IO
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -42,11 +42,17 @@ class _Layout:
     title: str = ""
     is_padded: bool = False
     """Whether spaces follow delimiters, as in a file typed by hand."""
+    is_exact: bool = False
+    """Whether it is plain CSV with exact names, of which nothing is guessed."""
+    newline: str = ""
+    """As for `open`."""
 
 
 def _layout(data: bytes) -> _Layout:
     """Where the header is; without any, the first line stands for it in the error."""
-    raw = data[: text.HEAD_BYTES].splitlines(keepends=True)[: columns.HEADER_ROWS]
+    # Text mode on Windows makes CR CR LF of CR LF.
+    newline = "\n" if re.match(rb"[^\r\n]*\r\r\n", data) else ""
+    raw = (list(io.BytesIO(data)) if newline else data.splitlines(keepends=True))[: columns.HEADER_ROWS]
     lines = [line.decode(errors="replace") for line in raw] or [""]
     declared = _SEP.fullmatch(lines[0])
     delimiters = declared[1] + _DELIMITERS if declared else _DELIMITERS
@@ -57,8 +63,10 @@ def _layout(data: bytes) -> _Layout:
             with suppress(csv.Error):
                 if columns.is_header(cells := next(reader)):
                     end = at + reader.line_num
-                    is_padded = cells != next(csv.reader(lines[at:], delimiter=delimiter))
-                    return _Layout(cells, delimiter, at + 1, end, sum(map(len, raw[:end])), title, is_padded)
+                    written = next(csv.reader(lines[at:], delimiter=delimiter))
+                    is_exact = delimiter == "," and not any(map(str.strip, lines[:at])) and columns.is_exact(written)
+                    cells, offset = written if is_exact else cells, sum(map(len, raw[:end]))
+                    return _Layout(cells, delimiter, at + 1, end, offset, title, cells != written, is_exact, newline)
         if not lines[at].startswith("#"):
             title = title or lines[at].strip(f'{delimiters}" \r\n')
     at = 1 if declared and len(lines) > 1 else 0
@@ -73,31 +81,36 @@ def has_header(path: Path) -> bool:
 
 def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.csv`, `.tsv`: a header with at least `subscription_id` (or `id`) and `query`; quoting as in RFC 4180."""
-    data, warnings = text.load(path, options)
-    data = data.replace(b"\r\r\n", b"\r\n") if data[: data.find(b"\n") + 1].endswith(b"\r\r\n") else data
-    layout = _layout(data)
-    header = columns.read_header(layout.cells, f"{path}:{layout.line}", options, title=layout.title)
-    yield from notices(*warnings, *header.warnings)
-    # Arrow takes what it can get of broken quotes, such as half a query where a file was cut off.
-    if b'"' in data:
-        reader = _reader(data, layout)
-        try:
-            with _LONG_FIELDS:
-                deque(reader, maxlen=0)
-        except csv.Error as error:
-            raise SubscriptionFileError(f"{path}:{layout.end_line + reader.line_num}: {error}") from None
-    table = None if layout.is_padded else _regular_table(data, layout, header)
+    with text.opened(path, options) as (file, warnings):
+        layout = _layout(file.buffer.read(text.HEAD_BYTES))
+        place = f"{path}:{layout.line}"
+        header = columns.read_header(layout.cells, place, options, title=layout.title, exact=layout.is_exact)
+        yield from notices(*warnings, *header.warnings)
+        if options.for_service:
+            yield from columns.from_rows(_rows(file.buffer, layout, path, options), header, path, str(path), options)
+            return
+        file.seek(0)
+        data = file.buffer.read()
+
+    def rows() -> Iterator[tuple[int, list[str]]]:
+        return _rows(io.BytesIO(data), layout, path, options)
+
+    table = None if layout.is_padded or not _is_well_quoted(data, layout) else _regular_table(data, layout, header)
     if table is None:
-        batches = columns.from_rows(_rows(data, layout), header, path, str(path), options)
         # A broker registers batches as they come, and a file that fails must leave it unchanged.
-        yield from batches if options.for_service else list(batches)
-        return
-    # Only refusals and warnings need lines, so they are counted when first asked for.
-    places = cache(lambda: columns.places(str(path), [line for line, cells in _rows(data, layout) if cells]))
-    step = max(table.num_rows, 1) if options.limits is None else columns.BATCH_ROWS
-    for start in range(0, table.num_rows, step):
-        locate = partial(lambda first, row: places()(first + row), start)
-        yield columns.from_columns(table.slice(start, step), path, options, locate)
+        yield from list(columns.from_rows(rows(), header, path, str(path), options))
+    elif table.num_rows:
+        # Only refusals and warnings need lines, so they are counted when first asked for.
+        places = cache(lambda: columns.places(str(path), [line for line, cells in rows() if cells]))
+        yield columns.from_columns(table, path, options, lambda row: places()(row))
+
+
+def _is_well_quoted(data: bytes, layout: _Layout) -> bool:
+    """Arrow takes what it can get of broken quotes, such as half a query where a file was cut off."""
+    with suppress(csv.Error), _LONG_FIELDS, _body(io.BytesIO(data), layout) as lines:
+        deque(csv.reader(lines if b'"' in data else (), delimiter=layout.delimiter, strict=True), maxlen=0)
+        return True
+    return False
 
 
 def _regular_table(data: bytes, layout: _Layout, header: columns.Header) -> pa.Table | None:
@@ -126,24 +139,34 @@ def _regular_table(data: bytes, layout: _Layout, header: columns.Header) -> pa.T
     return None if queries.null_count or pc.any(odd).as_py() else table
 
 
-def _reader(data: bytes, layout: _Layout) -> Any:
-    file = io.BytesIO(data)
+def _body(file: IO[bytes], layout: _Layout) -> IO[str]:
     file.seek(layout.offset)
-    lines = io.TextIOWrapper(file, "utf-8", newline="")
-    return csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.is_padded, strict=True)
+    return io.TextIOWrapper(file, "utf-8", newline=layout.newline)
 
 
-def _rows(data: bytes, layout: _Layout) -> Iterator[tuple[int, list[str]]]:
+def _rows(file: IO[bytes], layout: _Layout, path: Path, options: ReadOptions) -> Iterator[tuple[int, list[str]]]:
     """The rows below the header, each with the line on which it starts."""
-    reader = _reader(data, layout)
-    before = 0
-    while True:
-        with _LONG_FIELDS:
-            cells = next(reader, None)
-        if cells is None:
-            return
-        yield layout.end_line + before + 1, [cell.rstrip(" ") for cell in cells] if layout.is_padded else cells
-        before = reader.line_num
+    before = size = 0
+
+    def measured(line: str) -> str:
+        nonlocal size
+        size += len(line)
+        options.check(path, row_size=size)  # an unclosed quote makes one row of the whole file
+        return line
+
+    with _body(file, layout) as body:
+        lines = map(measured, body)
+        reader = csv.reader(lines, delimiter=layout.delimiter, skipinitialspace=layout.is_padded, strict=True)
+        while True:
+            try:
+                with _LONG_FIELDS:
+                    cells = next(reader, None)
+            except csv.Error as error:
+                raise SubscriptionFileError(f"{path}:{layout.end_line + reader.line_num}: {error}") from None
+            if cells is None:
+                return
+            yield layout.end_line + before + 1, [cell.rstrip(" ") for cell in cells] if layout.is_padded else cells
+            before, size = reader.line_num, 0
 
 
 class _LongFields:

@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from sardonyx.errors import InvalidFieldError, SubscriptionFileError
 from sardonyx.subscriptions import columns, text
@@ -17,7 +17,7 @@ from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 
 __all__ = ["has_subscriptions", "read_json", "read_jsonl"]
 
-_SPACE = re.compile(r"[ \t\n]*")
+_SPACE = re.compile(r"[ \t\r\n]*")
 _ARRAY = re.compile(rb"\s*\[\s*\{")
 _WINDOW = 1 << 16
 _SNIFFED_BYTES = 8 << 20
@@ -39,17 +39,23 @@ def _reason(error: json.JSONDecodeError) -> str:
 
 def read_jsonl(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.jsonl`: one JSON object a line; blank lines are skipped. An array of objects is read as in `.json`."""
-    data, warnings = text.load(path, options)
-    yield from notices(*warnings)
-    if _ARRAY.match(data) and data[-1000:].rstrip().endswith(b"]"):
-        yield from from_document(_Scanner(data, path, options).entries(), path, options)
-    else:
-        yield from from_objects(_lines(text.with_line_feeds(data)), path, options)
+    with text.opened(path, options) as (file, warnings):
+        yield from notices(*warnings)
+        start = file.buffer.read(1000)
+        file.buffer.seek(max(0, file.buffer.seek(0, io.SEEK_END) - 1000))
+        is_array = _ARRAY.match(start) and file.buffer.read().rstrip().endswith(b"]")
+        file.seek(0)
+        if is_array:
+            yield from from_document(_Scanner(file, path, options).entries(), path, options)
+        else:
+            yield from from_objects(_lines(file, path, options), path, options)
 
 
-def _lines(data: bytes) -> Iterator[Record]:
-    for number, raw in enumerate(io.BytesIO(data), 1):
-        line = raw.decode().lstrip("\ufeff").rstrip()  # concatenated files have byte order marks inside
+def _lines(file: IO[str], path: Path, options: ReadOptions) -> Iterator[Record]:
+    most = -1 if options.limits is None else options.limits.row_size.most + 1
+    for number, raw in enumerate(iter(lambda: file.readline(most), ""), 1):
+        options.check(path, row_size=len(raw))
+        line = raw.lstrip("\ufeff").rstrip()  # concatenated files have byte order marks inside
         if not line:
             continue
         try:
@@ -62,14 +68,14 @@ def _lines(data: bytes) -> Iterator[Record]:
 
 def read_json(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """`.json`: a list of objects, an object with `subscriptions` and `namespaces`, or objects one after another."""
-    data, warnings = text.load(path, options, by_line=False)
-    yield from notices(*warnings)
-    yield from from_document(_Scanner(data, path, options).entries(), path, options)
+    with text.opened(path, options, by_line=False) as (file, warnings):
+        yield from notices(*warnings)
+        yield from from_document(_Scanner(file, path, options).entries(), path, options)
 
 
 def has_subscriptions(path: Path) -> bool:
     """Whether the first object of a file has an id, a query in a string, and no unknown field."""
-    for name, records in _Scanner(text.head(path, _SNIFFED_BYTES).encode(), path, ReadOptions()).entries():
+    for name, records in _Scanner(io.StringIO(text.head(path, _SNIFFED_BYTES)), path, ReadOptions()).entries():
         if name == "subscriptions" and isinstance(records, Iterator):
             for (_, first), _ in records:
                 fields = {columns.field_name(key): first[key] for key in first} if isinstance(first, dict) else {}
@@ -81,9 +87,8 @@ def has_subscriptions(path: Path) -> bool:
 class _Scanner:
     """Walks the outer list or object, so that each subscription is decoded alone and has its line."""
 
-    def __init__(self, data: bytes, path: Path, options: ReadOptions) -> None:
-        self._file = io.TextIOWrapper(io.BytesIO(text.with_line_feeds(data)), "utf-8")
-        self._path, self._options = path, options
+    def __init__(self, file: IO[str], path: Path, options: ReadOptions) -> None:
+        self._file, self._path, self._options = file, path, options
         self._text, self._at, self._line = "", 0, 1
 
     def entries(self) -> Iterator[tuple[str, Any]]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
+import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.subscriptions.tabular import Defaults
@@ -48,6 +50,10 @@ class ReadOptions:
     """The declared encoding, for text that is not Unicode."""
     limits: FileLimits | None = None
     """None for the user's own files."""
+
+    def spool(self) -> IO[bytes]:
+        """An empty scratch file; on disk if there are limits, which may allow more than fits in memory."""
+        return io.BytesIO() if self.limits is None else tempfile.TemporaryFile()
 
     def check(self, path: Path, *, rows: int = 0, size: int = 0, row_size: int = 0) -> None:
         """Raise `SubscriptionFileError` of the kind `TOO_LARGE` if a figure exceeds its limit."""

@@ -32,10 +32,11 @@ def read_lines(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
         id_prefix.encode()
     except UnicodeEncodeError:
         raise SubscriptionFileError(f"{path}: the name is not UTF-8, and ids are made of it; rename the file") from None
-    data, warnings = text.load(path, options)
+    with text.opened(path, options) as (file, warnings):
+        lines = [line.removeprefix("\ufeff").strip(" \t\r\n") for line in file]
+    if joined := next((number for number, line in enumerate(lines, 1) if "\r" in line), None):
+        warnings.append(f"{path}:{joined}: a lone CR is part of the query, since other lines end in LF")
     yield from notices(*warnings)
-    # str.splitlines would also cut at characters that queries may hold.
-    lines = [line.strip(" \t") for line in text.with_line_feeds(data).decode().replace("\n\ufeff", "\n").split("\n")]
     numbers = [number for number, line in enumerate(lines, 1) if line]
     queries = [line for line in lines if line]
     table = pa.table({"subscription_id": [f"{id_prefix}{number}" for number in numbers], "query": queries})
@@ -48,9 +49,9 @@ def read_query(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     name = Path(options.within or path.name)
     for _ in name.suffixes[-2:] if name.suffix.lower() == ".gz" else name.suffixes[-1:]:
         name = name.with_suffix("")
-    data, warnings = text.load(path, options, by_line=False)
+    with text.opened(path, options, by_line=False) as (file, warnings):
+        query = file.buffer.read().decode()
     yield from notices(*warnings)
-    query = (data if b"\n" in data else text.with_line_feeds(data)).decode()
     yield from_records([(Subscription(name.as_posix(), query, "xquery"), str(path))], options.defaults)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import pyarrow as pa
 
@@ -73,8 +73,16 @@ def _split(value: dict[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:
 
 def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
     """Batches of a file's top-level entries: `subscriptions`, an iterator of records, and `namespaces` for all."""
-    defaults = options.defaults or Defaults()
-    seen = set()
+    with options.spool() as spool:
+        yield from _from_entries(entries, spool, path, options)
+
+
+def _from_entries(
+    entries: Iterable[tuple[str, Any]], spool: IO[bytes], path: Path, options: ReadOptions
+) -> Iterator[SubscriptionBatch]:
+    """The rows wait in `spool`, since the namespaces may follow them."""
+    defaults, empty = options.defaults or Defaults(), tabular.SCHEMA.empty_table()
+    seen, sharing = set(), 0
     batches: list[SubscriptionBatch] | None = None
     for name, value in entries:
         if name in seen:
@@ -90,11 +98,14 @@ def from_document(entries: Iterable[tuple[str, Any]], path: Path, options: ReadO
             batches = []
             for batch in from_objects(value, path, replace(options, defaults=None)):
                 if batch.refused:
-                    yield SubscriptionBatch(tabular.SCHEMA.empty_table(), batch.refused)
-                batches.append(replace(batch, refused=()))  # the namespaces may still follow
+                    yield SubscriptionBatch(empty, batch.refused)
+                with pa.ipc.new_stream(spool, batch.table.schema) as writer:
+                    writer.write_table(batch.table)
+                sharing += batch.table["namespaces"].null_count
+                batches.append(replace(batch, table=empty, refused=()))
     if batches is None:
         raise SubscriptionFileError(f"{path}: there must be a list of subscriptions")
-    sharing = sum(batch.table["namespaces"].null_count for batch in batches)
     options.check(path, size=sharing * len(columns.as_cell(defaults.namespaces)))
+    spool.seek(0)
     for batch in batches:
-        yield replace(batch, table=tabular.apply_defaults(batch.table, defaults))
+        yield replace(batch, table=tabular.apply_defaults(pa.ipc.open_stream(spool).read_all(), defaults))

@@ -6,9 +6,10 @@ import codecs
 import io
 import json
 import re
-from collections.abc import Generator
-from contextlib import closing
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import IO
 
 from sardonyx.errors import DocumentError, SubscriptionFileError
 from sardonyx.inputs import containers
@@ -16,7 +17,7 @@ from sardonyx.inputs.compression import decompress
 from sardonyx.inputs.streams import Stream, chunks
 from sardonyx.subscriptions.options import ReadOptions
 
-__all__ = ["HEAD_BYTES", "head", "load", "with_line_feeds"]
+__all__ = ["HEAD_BYTES", "head", "opened"]
 
 HEAD_BYTES = 1 << 18
 """How much of a file's start decides what it is."""
@@ -25,31 +26,23 @@ _MULTIBYTE = re.compile(rb"[\xc2-\xde][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}")
 _XLS_START = b"\xd0\xcf\x11\xe0"
 
 
-def load(path: Path, options: ReadOptions, *, by_line: bool = True) -> tuple[bytes, tuple[str, ...]]:
-    """Valid UTF-8 without a byte order mark, and a warning if the encoding was guessed.
+@contextmanager
+def opened(path: Path, options: ReadOptions, *, by_line: bool = True) -> Iterator[tuple[io.TextIOWrapper, list[str]]]:
+    """The text, over a seekable buffer of UTF-8 without a byte order mark; and a warning if the encoding was guessed.
 
-    With `by_line` the limits on rows apply to lines. Raises `SubscriptionFileError`.
+    Lines end in LF; a lone CR is read as one only if no LF separates lines. With `by_line` the limits on rows apply to
+    lines. Raises `SubscriptionFileError`.
     """
     if options.limits is not None:
         _measure(path, options, by_line)
-    whole = io.BytesIO()
-    whole.writelines(_blocks(path))
-    data = whole.getvalue()
-    encoding = json.detect_encoding(data)  # by the byte order mark, or by where the zero bytes are
-    if not encoding.startswith("utf-8"):
-        return _recoded(data, encoding, path, f"not {encoding.upper()}"), ()
-    data = data.removeprefix(codecs.BOM_UTF8)
-    at = _first_invalid(data)
-    if at is None:
-        return data, ()
-    place = f"{path}:{_line(data[:at])}"
-    if encoding == "utf-8" and options.charset is not None:
-        return _recoded(data, options.charset, path, f"not {options.charset}"), ()
-    if encoding == "utf-8-sig" or _MULTIBYTE.search(data):
-        raise SubscriptionFileError(f"{place}: not UTF-8, though other parts of the file are; save all of it as UTF-8")
-    recoded = _recoded(data, "cp1252", path, "not UTF-8, UTF-16 or Windows-1252")
-    sample = re.findall(r"\w*[^\x00-\x7f]\w*", data[max(0, at - 20) : at + 20].decode("cp1252"))[0]
-    return recoded, (f"{place}: not UTF-8, so read as Windows-1252 ({sample!r}); save the file as UTF-8 to be sure",)
+    with options.spool() as spool:
+        warnings = _write_utf8(path, options.charset, spool)
+        spool.seek(0)
+        rest = next((block.partition(b"\n")[2] for block in chunks(spool.read) if b"\n" in block), b"")
+        has_feeds = rest.strip() or any(map(bytes.strip, chunks(spool.read)))
+        spool.seek(0)
+        with io.TextIOWrapper(spool, "utf-8", newline="\n" if has_feeds else None) as file:
+            yield file, warnings
 
 
 def head(path: Path, size: int = HEAD_BYTES) -> str:
@@ -57,13 +50,6 @@ def head(path: Path, size: int = HEAD_BYTES) -> str:
     with closing(_blocks(path)) as blocks:
         data = Stream(blocks).read_fully(size)
     return data.decode(json.detect_encoding(data), "replace")
-
-
-def with_line_feeds(data: bytes) -> bytes:
-    """Text whose lines all end in LF. CR CR LF, which text mode on Windows makes of CR LF, is one line end."""
-    if b"\r" not in data:
-        return data
-    return data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
 
 
 def _blocks(path: Path) -> Generator[bytes]:
@@ -83,7 +69,7 @@ def _blocks(path: Path) -> Generator[bytes]:
 
 def _measure(path: Path, options: ReadOptions, by_line: bool) -> None:
     """Enforce the limits in constant memory, before the file is loaded."""
-    size = feeds = returns = line = 0
+    size = feeds = returns = line = queries = 0
     with closing(_blocks(path)) as blocks:
         for block in blocks:
             size += len(block)
@@ -91,29 +77,54 @@ def _measure(path: Path, options: ReadOptions, by_line: bool) -> None:
                 feeds, returns = feeds + block.count(b"\n"), returns + block.count(b"\r")
                 end = max(block.rfind(b"\n"), block.rfind(b"\r"))
                 line = line + len(block) if end < 0 else len(block) - end - 1
-            options.check(path, rows=max(feeds, returns) - 1, size=size, row_size=line)  # one may be a header
+            else:  # parsing counts exactly, but takes minutes to reach the limit
+                queries += block.count(b'"query": "') + block.count(b'"query":"') + block.count(b"  query: ")
+            rows = max(feeds - 1, returns - 1, queries)  # one line may be a header
+            options.check(path, rows=rows, size=size, row_size=line)
 
 
-def _first_invalid(data: bytes) -> int | None:
-    """The offset of the first byte that is not UTF-8; by blocks, since a `str` takes up to four times the memory."""
-    at = 0
-    while at < len(data):
+def _write_utf8(path: Path, charset: str | None, spool: IO[bytes]) -> list[str]:
+    """Copy a file as UTF-8; returns the warning for a guessed encoding."""
+    encoding, error = _recode(path, None, spool)
+    if error is None:
+        return []
+    warnings, expected = [], encoding.upper()
+    if encoding == "utf-8" and charset is not None:
+        expected, error = _recode(path, charset, spool)
+    elif encoding.startswith("utf-8"):
+        fault = f"{path}:{_last_line(spool)}: not UTF-8"
+        if encoding == "utf-8-sig" or any(map(_MULTIBYTE.search, _blocks(path))):
+            raise SubscriptionFileError(f"{fault}, though other parts of the file are; save all of it as UTF-8")
+        near = error.object[max(0, error.start - 20) : error.start + 20].decode("cp1252", "replace")
+        sample = re.findall(r"\w*[^\x00-\x7f]\w*", near)[0]
+        warnings.append(f"{fault}, so read as Windows-1252 ({sample!r}); save the file as UTF-8 to be sure")
+        expected, error = "UTF-8, UTF-16 or Windows-1252", _recode(path, "cp1252", spool)[1]
+    if error is not None:
+        place = f"{path}:{_last_line(spool)}"
+        raise SubscriptionFileError(f"{place}: not {expected}: {error.reason}; save the file as UTF-8")
+    return warnings
+
+
+def _recode(path: Path, encoding: str | None, spool: IO[bytes]) -> tuple[str, UnicodeDecodeError | None]:
+    """Fill the spool with the text up to the first error; returns the encoding and that error."""
+    spool.seek(0)
+    spool.truncate()
+    with closing(_blocks(path)) as blocks:
+        content = Stream(blocks)
+        encoding = encoding or json.detect_encoding(content.peek(4))  # by a byte order mark, or the zero bytes
         try:
-            at += codecs.utf_8_decode(data[at : at + HEAD_BYTES], None, at + HEAD_BYTES >= len(data))[1]
+            spool.writelines(map(str.encode, codecs.iterdecode(chunks(content.read, HEAD_BYTES), encoding)))
         except UnicodeDecodeError as error:
-            return at + error.start
-    return None
+            spool.write(error.object[: error.start].decode(error.encoding, "replace").encode())
+            return encoding, error
+        except SubscriptionFileError:
+            raise
+        except (LookupError, ValueError, TypeError):
+            raise SubscriptionFileError(f"{path}: the charset {encoding!r} is not supported; use UTF-8") from None
+    return encoding, None
 
 
-def _recoded(data: bytes, encoding: str, path: Path, fault: str) -> bytes:
-    try:
-        return data.decode(encoding).encode()
-    except UnicodeDecodeError as error:
-        line = _line(data[: error.start].decode(encoding, "replace").encode())
-        raise SubscriptionFileError(f"{path}:{line}: {fault}: {error.reason}; save the file as UTF-8") from None
-    except (LookupError, ValueError):
-        raise SubscriptionFileError(f"{path}: the charset {encoding!r} is not supported; use UTF-8") from None
-
-
-def _line(before: bytes) -> int:
-    return with_line_feeds(before).count(b"\n") + 1
+def _last_line(spool: IO[bytes]) -> int:
+    spool.seek(0)
+    counts = [(block.count(b"\n"), block.count(b"\r")) for block in chunks(spool.read)]
+    return 1 + (sum(feeds for feeds, _ in counts) or sum(returns for _, returns in counts))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import yaml
 
@@ -31,14 +31,14 @@ def read_yaml(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
 
     Scalars count as written (`id: 007` is "007"), `null` and `~` as absent.
     """
-    data, warnings = text.load(path, options, by_line=False)
-    yield from notices(*warnings)
     try:
-        yield from from_document(_Parser(data, path, options).entries(), path, options)
+        with text.opened(path, options, by_line=False) as (file, warnings):
+            yield from notices(*warnings)
+            yield from from_document(_Parser(file.buffer, path, options).entries(), path, options)
     except yaml.MarkedYAMLError as error:
         line = "" if error.problem_mark is None else f":{error.problem_mark.line + 1}"
         context = "" if error.context_mark is None else f" ({error.context} from line {error.context_mark.line + 1})"
-        if any(f"{before}\u00a0".encode() in data for before in ":-\n"):
+        if any(f"{before}\u00a0" in text.head(path) for before in ":-\n"):
             context += "; the file has no-break spaces (U+00A0), which YAML does not take for spaces"
         raise SubscriptionFileError(f"{path}{line}: not valid YAML: {error.problem}{context}") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:
@@ -46,13 +46,21 @@ def read_yaml(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
 
 
 class _Parser:
-    def __init__(self, data: bytes, path: Path, options: ReadOptions) -> None:
-        self._next = _LOADER(data).get_event
-        self._path, self._options = path, options
+    def __init__(self, file: IO[bytes], path: Path, options: ReadOptions) -> None:
+        self._file, self._path, self._options = file, path, options
+        self._pending = 0
+        """Bytes that the loader has read since the last value."""
+        self._next = _LOADER(self).get_event
         self._anchors: dict[str, tuple[Any, int] | None] = {}
         """Value and expanded size; None while it is being read."""
         self._size = 0
         """The expanded size of the current subscription."""
+
+    def read(self, size: int) -> bytes:
+        """Input for the loader, which holds a scalar whole before it reports it."""
+        self._options.check(self._path, row_size=self._pending)
+        self._pending += size
+        return self._file.read(size)
 
     def entries(self) -> Iterator[tuple[str, Any]]:
         """The entries for `from_document`."""
@@ -92,7 +100,7 @@ class _Parser:
 
     def _value(self, event: Any, depth: int) -> Any:
         """The value that starts with an event, with scalars as their text."""
-        before = self._size
+        before, self._pending = self._size, 0
         value: Any
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event)

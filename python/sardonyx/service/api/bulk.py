@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import tempfile
@@ -29,6 +30,7 @@ from sardonyx.subscriptions.options import TOO_LARGE, FileLimits, Limit, ReadOpt
 from sardonyx.subscriptions.readers import READERS
 from sardonyx.subscriptions.sources import read_file
 from sardonyx.subscriptions.tabular import FIELDS, Defaults
+from sardonyx.system.memory import release_memory
 
 __all__ = ["router"]
 
@@ -46,6 +48,7 @@ _SUFFIXES = {
 }
 _SHOWN = 1000
 _EXPORT_ROWS = 200
+_SMALL_BYTES = 128 << 10
 _RATIO_FLOOR_BYTES = 32 << 20
 """`limits.import_ratio` does not apply below this size."""
 
@@ -53,6 +56,8 @@ _RATIO_FLOOR_BYTES = 32 << 20
 def router(service: Service) -> APIRouter:
     """The routes of import and export."""
     routes = APIRouter(prefix="/v1", tags=["subscriptions"])
+    # Imports take turns, so that their memory does not add up; small ones do not wait for large ones.
+    small, large = asyncio.Lock(), asyncio.Lock()
 
     @routes.post(
         "/subscriptions",
@@ -78,7 +83,13 @@ def router(service: Service) -> APIRouter:
             try:
                 limits = await _receive(request, path, service.settings)
                 options = ReadOptions(Defaults(stream=stream), for_service=True, charset=charset, limits=limits)
-                report = await run_in_threadpool(_register, service, path, options, endpoint)
+                is_large = path.stat().st_size > _SMALL_BYTES
+                async with large if is_large else small:
+                    try:
+                        report = await run_in_threadpool(_register, service, path, options, endpoint)
+                    finally:
+                        if is_large:
+                            await run_in_threadpool(release_memory)
             except (SubscriptionFileError, MissingExtraError) as error:
                 status = {TOO_LARGE: 413, "missing_extra": 415}.get(error.kind, 422)
                 raise Problem(status, error.kind, _public(error.message, private)) from None
