@@ -47,3 +47,17 @@ def test_an_unknown_profile():
     result = run("run", "--source", "two.xml", profile="cup")
     assert result.exit_code != codes.FOUND
     assert "there is no profile 'cup'" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "shared", "is_found"),
+    [((), {}, True), (("-n", "atom=urn:own"), {}, False), ((), {"atom": "urn:own"}, False)],
+)
+def test_filters_find_old_atom_unless_the_prefix_is_rebound(options, shared, is_found):
+    made = {"id": "made", "query": "<atom:entry>{//atom:id}</atom:entry>", "language": "xquery"}
+    subscriptions = [{"id": "entries", "query": "//atom:entry"}, made]
+    Path("q.json").write_text(json.dumps({"namespaces": shared, "subscriptions": subscriptions}))
+    Path("old.atom").write_text("<feed xmlns='http://purl.org/atom/ns#'><entry><id>1</id></entry></feed>")
+    result = run("match", *options, "old.atom", subscriptions="q.json", profile="atom")
+    assert ('"entries"' in result.stdout) == is_found
+    assert "made" not in result.stderr

@@ -7,9 +7,9 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from rich.console import Console
@@ -25,6 +25,9 @@ from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system import folders
+
+if TYPE_CHECKING:
+    from sardonyx.profiles import Profile
 
 SOURCES = click.Path(exists=True, path_type=Path)
 """An option for files or folders of subscriptions."""
@@ -106,13 +109,19 @@ class OpenedSubscriptions:
 
 
 def load_population(
-    sources: Iterable[Path], namespaces: Namespaces, ignore_namespaces: bool, settings: BrokerSettings
+    sources: Iterable[Path],
+    namespaces: Namespaces,
+    ignore_namespaces: bool,
+    settings: BrokerSettings,
+    profile: Profile | None = None,
 ) -> OpenedSubscriptions:
     """The broker for the options of `subscription_options`, with a bar on a terminal while a long one loads.
 
     Warnings on standard error name what was left out or replaced without being refused.
     """
     defaults = Defaults(namespaces or None, None, ignore_namespaces)
+    if profile is not None:
+        defaults = replace(profile.defaults().binding(namespaces), ignore_namespaces=ignore_namespaces)
     with progress("subscriptions") as advance:
         broker, report = open_broker(sources, settings, defaults=defaults, on_progress=advance)
     for warning in report.warnings:

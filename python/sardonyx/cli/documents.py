@@ -15,7 +15,7 @@ import click
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter, Document, Namespaces
+from sardonyx.model import DeadLetter, Document
 
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
@@ -32,14 +32,13 @@ PROFILE = click.option(
 )  # fmt: skip
 
 
-def load_profile(name: str | None, namespaces: Namespaces) -> tuple[Profile | None, Namespaces]:
-    """The profile of `--profile`, and its prefixes with those of `-n`. Raises `SettingsError`."""
+def load_profile(name: str | None) -> Profile | None:
+    """The profile of `--profile`. Raises `SettingsError`."""
     if name is None:
-        return None, namespaces
+        return None
     from sardonyx.profiles import Profile  # most commands start without it
 
-    profile = Profile.load(name)
-    return profile, {**profile.namespaces, **namespaces}
+    return Profile.load(name)
 
 
 def unwrapped(

@@ -59,8 +59,8 @@ def explain(
     """
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd)
-        profile, prefixes = load_profile(profile_name, namespaces)
-        population = common.load_population(sources, prefixes, ignore_namespaces, settings)
+        profile = load_profile(profile_name)
+        population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         for letter in population.report.refused:
             if letter.subscription_id == subscription_id:
                 if subscription_id not in population.broker:

@@ -132,12 +132,13 @@ def match(
     with common.failures():
         settings = common.settings_from(limits=limits, dtd=dtd, matcher=matcher, threads=threads)
         reader = FileReader.of(record, settings.dtd, settings.limits)
-        profile, prefixes = load_profile(profile_name, namespaces)
-        population = common.load_population(sources, prefixes, ignore_namespaces, settings)
+        profile = load_profile(profile_name)
+        population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
         output = _Lines(nodes) if as_json else _Nodes() if nodes else _Table(has_results)
+        prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         joiner = Joiner(population.broker, settings, timestamp, prefixes) if stats["joins"] else None
         output.refused(list(population.report.refused))
         done = found = letters = 0

@@ -25,6 +25,7 @@ from sardonyx.inputs.payloads import single
 from sardonyx.model import Document, MatchedNode, in_utc
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
+from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Entry", "Example", "Facts", "Profile"]
 
@@ -180,6 +181,10 @@ class Profile(Settings, frozen=True):
         ('http://www.w3.org/2005/Atom', 'http://purl.org/atom/ns#')
         """
         return self.namespaces | (self.filter_namespaces if language == "xpath" else {})
+
+    def defaults(self) -> Defaults:
+        """Its prefixes for every language, for `Broker.register_many`."""
+        return Defaults(self.namespaces or None, filter_namespaces=self.prefixes() if self.filter_namespaces else None)
 
     def samples(self) -> list[str]:
         """The names of its sample documents."""

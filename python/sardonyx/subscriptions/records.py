@@ -91,7 +91,7 @@ def _from_entries(
         if name == "namespaces":
             if not tabular.is_prefix_map(value):
                 raise SubscriptionFileError(f"{path}: 'namespaces' must map prefixes to URIs or lists of URIs")
-            defaults = replace(defaults, namespaces={**(defaults.namespaces or {}), **value})
+            defaults = defaults.binding(value)
         elif name != "subscriptions":
             raise SubscriptionFileError(f"{path}: unknown entry {name!r} beside 'subscriptions'")
         elif isinstance(value, Iterator):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from operator import attrgetter
 from typing import Any
@@ -67,6 +67,13 @@ class Defaults:
     """The stream of subscriptions without one."""
     ignore_namespaces: bool = False
     """For filters that do not say; transformations and joins always compare whole names."""
+    filter_namespaces: Namespaces | None = None
+    """What filters get in place of `namespaces`."""
+
+    def binding(self, namespaces: Namespaces) -> Defaults:
+        """These defaults with more prefixes, which replace those of the same name in every language."""
+        for_filters = None if self.filter_namespaces is None else {**self.filter_namespaces, **namespaces}
+        return replace(self, namespaces={**(self.namespaces or {}), **namespaces}, filter_namespaces=for_filters)
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,12 +207,15 @@ def apply_defaults(table: pa.Table, defaults: Defaults | None) -> pa.Table:
     if defaults is None or defaults == Defaults():
         return table
     columns = {name: table.column(name) for name in table.column_names}
+    filters = pc.equal(pc.fill_null(columns["language"], "xpath"), "xpath")
+    if defaults.filter_namespaces is not None:
+        filled = pc.fill_null(columns["namespaces"], _json_of(defaults.filter_namespaces))
+        columns["namespaces"] = pc.if_else(filters, filled, columns["namespaces"])
     if defaults.namespaces is not None:
         columns["namespaces"] = pc.fill_null(columns["namespaces"], _json_of(defaults.namespaces))
     if defaults.stream is not None:
         columns["stream"] = pc.fill_null(columns["stream"], defaults.stream)
     if defaults.ignore_namespaces:
-        filters = pc.equal(pc.fill_null(columns["language"], "xpath"), "xpath")
         # What a row says itself stays, so that the core refuses it where it contradicts the language.
         columns["ignore_namespaces"] = pc.or_(columns["ignore_namespaces"], filters)
     return pa.table(columns)

@@ -127,7 +127,7 @@ def _index_dtd(settings: PipelineSettings) -> str | os.PathLike[str] | None:
 
 def _defaults(settings: PipelineSettings) -> Defaults | None:
     name = settings.source.profile
-    return None if name is None else Defaults(Profile.load(name).namespaces)
+    return None if name is None else Profile.load(name).defaults()
 
 
 def _run_once(
