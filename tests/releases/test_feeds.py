@@ -1,4 +1,4 @@
-"""After an upgrade from f61aa92, feeds republish nothing, and their passwords are gone from the store."""
+"""After an upgrade from f61aa92, feeds republish nothing, and their passwords are gone from the names of sources."""
 
 import asyncio
 import lzma
@@ -56,13 +56,17 @@ def test_only_what_is_new_is_published(old, tmp_path, entries, views, is_expired
     assert asyncio.run(poll(entries + 1, views + 1)) == sorted(STREAMS)
 
 
-def test_passwords_are_removed_and_nothing_else(old, tmp_path):
-    kept = (
-        "SELECT d.number, d.payload, n.notification_id FROM document AS d "
-        "JOIN notification AS n ON n.document = d.number AND n.document_id = d.document_id ORDER BY 1"
-    )
-    before = old.execute(kept).fetchall()
-    assert "s3cret" in "".join(old.iterdump())
+@pytest.mark.parametrize("query", ["", "?token=s3cret"])
+def test_sources_are_renamed_and_issued_ids_stay(old, tmp_path, query):
+    def rows(*tables):
+        return [old.execute(f"SELECT * FROM {table}").fetchall() for table in tables]
+
+    old.execute("UPDATE source_item SET item = item || ? WHERE item = source_id", [query])
+    for table in ("source", "source_item"):
+        old.execute(f"UPDATE {table} SET source_id = source_id || ?", [query])
+    names = {(SourceSettings(feed=url).name,) for (url,) in old.execute("SELECT source_id FROM source")}
+    before = rows("document", "notification")
     asyncio.run(Service(ServiceSettings(data=tmp_path)).close())
-    assert "s3cret" not in "".join(old.iterdump())
-    assert old.execute(kept).fetchall() == before != []
+    assert "s3cret" not in str(rows("source", "source_item"))
+    assert set(old.execute("SELECT source_id FROM source JOIN source_item USING (source_id, stream)")) == names
+    assert rows("document", "notification") == before != [[], []]

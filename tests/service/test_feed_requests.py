@@ -5,9 +5,10 @@ import socket
 import ssl
 import subprocess
 import threading
-from contextlib import aclosing, asynccontextmanager, closing
+from contextlib import aclosing, asynccontextmanager, closing, suppress
 from datetime import timedelta
 from functools import partial
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -123,12 +124,57 @@ def test_a_proxy_gets_no_internal_target(monkeypatch):
     asyncio.run(test())
 
 
-def test_tls_errors_name_their_cause_and_a_ca_file_is_trusted(tmp_path):
+@pytest.fixture
+def tls(tmp_path):
     certificate, key = tmp_path / "site.pem", tmp_path / "site.key"
     command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=site -addext subjectAltName=IP:127.0.0.1"
     subprocess.run([*command.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate, key)
+    return context, certificate, key
+
+
+def test_https_is_tunnelled_through_a_proxy(tls):
+    context, certificate, _ = tls
+    heads = []
+
+    async def copy(reader, writer):
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(65_536):
+                writer.write(data)
+
+    async def tunnel(port, reader, writer):
+        heads.append((await reader.readuntil(b"\r\n\r\n")).decode())
+        from_site, to_site = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await asyncio.gather(copy(reader, to_site), copy(from_site, writer))
+
+    async def test():
+        async with serving(ssl=context) as site:
+            site.put("/", "<a/>")
+            port = int(site.url.rpartition(":")[2])
+            async with await asyncio.start_server(partial(tunnel, port), "127.0.0.1") as server:
+                proxy = f"http://me:s3cret@127.0.0.1:{server.sockets[0].getsockname()[1]}"
+                through = partial(fetch, site.url, proxy=proxy, headers={"X-Key": "k"})
+                with pytest.raises(FetchError, match="certificate is not trusted"):
+                    await through()
+                assert (await through(ca_file=certificate)).payload == b"<a/>"
+        assert heads[1].startswith(f"CONNECT 127.0.0.1:{port} ")
+        assert "Proxy-Authorization: Basic bWU6czNjcmV0" in heads[1]
+        assert "X-Key" not in heads[1]
+        assert [(each["X-Key"], each.get("Proxy-Authorization")) for each in site.headers] == [("k", None)]
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("host", ["0177.0.0.1", "127.1", "0x7f000001", "[::1]", "a.localhost."])
+def test_addresses_for_a_proxy_are_read_without_a_resolver(host):
+    with pytest.raises(PermissionError):
+        asyncio.run(outgoing.check_proxied(f"http://{host}/", (), AsyncMock()))
+
+
+def test_tls_errors_name_their_cause_and_a_ca_file_is_trusted(tls):
+    context, certificate, key = tls
 
     async def test():
         async with serving(ssl=context) as site, serving() as plain:
@@ -186,6 +232,23 @@ class NameServer(asyncio.DatagramProtocol):
             header = query[:2] + bytes([0x81, 0x80, 0, 1, 0, is_ipv4, 0, 0, 0, 0])
             record = bytes([0xC0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1])
             self.transport.sendto(header + question + record * is_ipv4, client)
+
+
+def test_addresses_from_the_fallback_resolver_are_checked(monkeypatch):
+    async def test():
+        names, _ = await asyncio.get_running_loop().create_datagram_endpoint(NameServer, ("127.0.0.1", 0))
+        address = "{}:{}".format(*names.get_extra_info("sockname"))
+        monkeypatch.setattr(resolver, "AsyncResolver", partial(aiohttp.AsyncResolver, nameservers=[address]))
+        monkeypatch.setattr(resolver, "_THREADS", 0)
+        monkeypatch.setattr(resolver, "_QUEUE_SECONDS", 0)
+        with closing(names):
+            async with serving() as site:
+                for proxy in (None, site.url):
+                    with pytest.raises(FetchError, match="internal address"):
+                        await fetch(site.url.replace("127.0.0.1", "good.test"), proxy=proxy)
+        assert site.asked == []
+
+    asyncio.run(test())
 
 
 def test_hanging_lookups_stop_neither_other_feeds_nor_publishing(tmp_path, monkeypatch):

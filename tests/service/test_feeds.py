@@ -170,6 +170,21 @@ def test_a_password_is_sent_and_shown_nowhere(tmp_path, caplog):
     assert not any(b"s3cret" in path.read_bytes() for path in tmp_path.glob("sardonyx.db*"))
 
 
+def test_a_token_in_the_query_is_sent_and_shown_nowhere(tmp_path, caplog):
+    async def test(service, reader, site):
+        site.put("/a", "<nameless/>")
+        for body in ("<whole/>", rss(item("&", link="a?sig=s3cret"), item("2", link="gone?password=s3cret"))):
+            site.put("/feed", body)
+            await reader.look()
+        assert sorted(site.queries) == ["password=s3cret", *["q=1&apiKey=s3cret"] * 2, "sig=s3cret"]
+        assert [each[:-8] for each in ids(service)] == [f"{site.url}/feed?q=1&apiKey=***", f"{site.url}/a?sig=***"]
+        assert service.sources()[0].error == f"{site.url}/gone?password=*** answered 404 Not Found"
+
+    run(tmp_path, test, "cap", query="?q=1&apiKey=s3cret")
+    assert "s3cret" not in "".join(pages(tmp_path)) + caplog.text
+    assert not any(b"s3cret" in path.read_bytes() for path in tmp_path.glob("sardonyx.db*"))
+
+
 @pytest.mark.parametrize("profile", ["rss", "atom", None])
 def test_the_outgoing_feed_has_each_entrys_title_text_and_link(tmp_path, profile):
     joined = "Hoch\xadwasser a\u200cb\u200dc"
@@ -200,5 +215,17 @@ def test_filters_find_old_atom_and_transformations_still_construct_atom(tmp_path
         site.put("/feed", atom("<id>1</id>", namespace="http://purl.org/atom/ns#"))
         await reader.look()
         assert {each.subscription_id for each in service.notifications()} >= {"one", "many"}
+
+    run(tmp_path, test, "atom")
+
+
+def test_subscriptions_that_miss_the_version_of_a_feed_are_logged_once(tmp_path, caplog):
+    async def test(service, reader, site):
+        service.register(Subscription("new", "//atom:entry", stream="s"))
+        service.register(Subscription("old", "//atom:entry", stream="s", namespaces=service.profile("s").namespaces))
+        for name in "12":
+            site.put("/feed", atom(f"<id>{name}</id>", namespace="http://purl.org/atom/ns#"))
+            await reader.look()
+        assert caplog.text.count("subscriptions such as 'old' do not bind") == 1
 
     run(tmp_path, test, "atom")

@@ -27,6 +27,7 @@ class Site:
         self.url = ""
         self.pages: dict[str, tuple[int, bytes, dict[str, str]]] = {}
         self.asked: list[tuple[str, int]] = []
+        self.queries: list[str] = []
         self.headers: list[Mapping[str, str]] = []
 
     def put(self, path: str, body: str | bytes, status: int = 200, **headers: str) -> None:
@@ -38,6 +39,7 @@ class Site:
         if headers.get("ETag") and request.headers.get("If-None-Match") == headers["ETag"]:
             status, body = 304, b""
         self.asked.append((request.path, status))
+        self.queries.append(request.query_string)
         self.headers.append(request.headers)
         return web.Response(status=status, body=body, headers=headers)
 
@@ -74,6 +76,7 @@ def run(
     profile: str | None = "rss",
     *,
     host: str = "127.0.0.1",
+    query: str = "",
     clock: SimulatedClock | None = None,
     **options: Any,
 ) -> None:
@@ -81,7 +84,7 @@ def run(
 
     async def go() -> None:
         async with serving() as site:
-            source = SourceSettings(feed=f"{site.url.replace('127.0.0.1', host)}/feed", **options)
+            source = SourceSettings(feed=f"{site.url.replace('127.0.0.1', host)}/feed{query}", **options)
             settings = ServiceSettings(data=folder, streams={"s": {"profile": profile, "sources": [source]}})
             service = Service(settings, clock)
             try:

@@ -83,8 +83,8 @@ def apply_charset(payload: bytes, content_type: str | None, *, trust_document: b
     """A document that reads correctly without its `Content-Type`: the same bytes if they do, or else UTF-8.
 
     The header is ignored if its charset is unknown or does not fit the bytes. ISO-8859-1, which HTTP software adds by
-    default, counts only if the document's own encoding does not fit. With `trust_document` that holds for every
-    charset that can fit by accident: all but UTF and ISO-2022. Raises nothing; thread-safe.
+    default, counts only if the document's own encoding does not fit. If that is UTF-8, or with `trust_document`, this
+    holds for every charset that can fit by accident: all but UTF and ISO-2022. Raises nothing; thread-safe.
 
     >>> apply_charset("<a>Köln</a>".encode("cp850"), "text/xml; charset=IBM850").decode()
     '<a>Köln</a>'
@@ -98,7 +98,7 @@ def apply_charset(payload: bytes, content_type: str | None, *, trust_document: b
     if (codec == own and not payload.startswith(tuple(_WIDE_STARTS))) or (text := _decoded(payload, codec)) is None:
         return payload
     own_text = None if codec == own else _decoded(payload, own)
-    is_weak = codec == "iso8859-1" or (trust_document and not codec.startswith(("utf", "iso2022")))
+    is_weak = codec == "iso8859-1" or ((trust_document or own == "utf-8") and not codec.startswith(("utf", "iso2022")))
     return payload if own_text == text or (own_text is not None and is_weak) else to_utf8(text)
 
 

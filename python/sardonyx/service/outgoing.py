@@ -12,6 +12,7 @@ import os
 import socket
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any
 from urllib.parse import urlsplit
@@ -91,6 +92,8 @@ def connector(networks: Networks, resolver: Resolver, tls: ssl.SSLContext | None
 async def check_proxied(url: str, networks: Networks, resolver: Resolver) -> None:
     """Raise `PermissionError` if a URL's host is internal. A name that does not resolve here is left to the proxy."""
     host = (URL(url).raw_host or "").rstrip(".")
+    with suppress(OSError):
+        host = socket.inet_ntoa(socket.inet_aton(host))  # resolvers disagree on forms such as 0177.1
     try:
         addresses = [str(ipaddress.ip_address("127.0.0.1" if f".{host}".endswith(".localhost") else host))]
     except ValueError:

@@ -17,7 +17,7 @@ from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
-from sardonyx.inputs.feeds.links import split_credentials
+from sardonyx.inputs.feeds.links import public_url
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.system.locations import local_path
 
@@ -75,7 +75,7 @@ class SourceSettings(Settings, frozen=True):
     @property
     def name(self) -> str:
         """What it is called in the store, the console and metrics: its path, or its URL without credentials."""
-        return split_credentials(self.feed)[0] if self.feed else str((self.folder or Path()).absolute())
+        return public_url(self.feed) if self.feed else str((self.folder or Path()).absolute())
 
     @property
     def seconds(self) -> float:

@@ -10,29 +10,37 @@ import sqlalchemy as sa
 from sardonyx.model import DeadLetter, Document
 from sardonyx.store.documents import quarantine
 from sardonyx.store.store import Store
-from sardonyx.store.tables import document, source, source_item
+from sardonyx.store.tables import document, source, source_item, subscription
+
+# Built once: building a statement costs more than running it.
+_KEY: dict[str, Any] = {"source_id": sa.bindparam("name"), "stream": sa.bindparam("in_stream")}
+_SELECT = sa.select(source).filter_by(**_KEY)
+_INSERT = sa.insert(source).values(_KEY).returning(source)
+_UPDATE = sa.update(source).filter_by(**_KEY)
+_SELECT_ITEMS = sa.select(source_item).filter_by(**_KEY)
+_INSERT_ITEM = sa.insert(source_item).values(_KEY)
+_DELETE_ITEM = sa.delete(source_item).filter_by(**_KEY, item=sa.bindparam("outdated"))
 
 
 def load(store: Store, source_id: str, stream: str) -> tuple[Any, dict[str, str]]:
     """A source's row, which is created if it is missing, and the mark of each of its items."""
-    key = {"source_id": source_id, "stream": stream}
+    key = {"name": source_id, "in_stream": stream}
     with store.writing() as connection:
-        row = connection.execute(sa.select(source).filter_by(**key)).one_or_none()
-        row = row or connection.execute(sa.insert(source).values(key).returning(source)).one()
-        return row, {each.item: each.mark for each in connection.execute(sa.select(source_item).filter_by(**key))}
+        row = connection.execute(_SELECT, key).one_or_none() or connection.execute(_INSERT, key).one()
+        return row, {each.item: each.mark for each in connection.execute(_SELECT_ITEMS, key)}
 
 
 def save(
     store: Store, source_id: str, stream: str, values: dict[str, Any], marks: Mapping[str, str], removed: Iterable[str]
 ) -> None:
     """Update a source's row, set the marks of some items and remove others, atomically."""
-    key = {"source_id": source_id, "stream": stream}
+    key = {"name": source_id, "in_stream": stream}
     with store.writing() as connection:
-        connection.execute(sa.update(source).filter_by(**key).values(values))
-        if outdated := [{"outdated": item} for item in (*removed, *marks)]:
-            connection.execute(sa.delete(source_item).filter_by(**key, item=sa.bindparam("outdated")), outdated)
+        connection.execute(_UPDATE, key | values)
+        if outdated := [{**key, "outdated": item} for item in (*removed, *marks)]:
+            connection.execute(_DELETE_ITEM, outdated)
         if marks:
-            connection.execute(sa.insert(source_item), [{**key, "item": item, "mark": marks[item]} for item in marks])
+            connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
 
 
 def refuse(store: Store, stream: str, letters: Iterable[DeadLetter]) -> None:
@@ -47,3 +55,16 @@ def payloads(store: Store, stream: str, document_ids: Iterable[str]) -> list[byt
     statement = sa.select(document.c.payload).filter_by(stream=stream).where(document.c.document_id.in_(document_ids))
     with store.reading() as connection:
         return [bytes(payload) for payload in connection.scalars(statement) if payload]
+
+
+def subscription_without(store: Store, stream: str, prefix: str, uri: str) -> str | None:
+    """The id of one subscription to a stream whose query has a prefix, and whose namespaces lack a URI."""
+    statement = sa.select(subscription.c.subscription_id).where(
+        sa.func.coalesce(subscription.c.stream, stream) == stream,
+        ~subscription.c.ignore_namespaces,
+        subscription.c.query.contains(f"{prefix}:"),
+        ~subscription.c.namespaces.contains(uri),
+    )
+    with store.reading() as connection:
+        name: str | None = connection.scalar(statement.limit(1))
+    return name

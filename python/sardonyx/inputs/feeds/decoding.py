@@ -6,11 +6,18 @@ import codecs
 from contextlib import suppress
 
 from sardonyx.errors import EncodingError
-from sardonyx.inputs.charsets import header_codec, own_codec
+from sardonyx.inputs.charsets import apply_charset, header_codec, own_codec, to_utf8
 from sardonyx.inputs.splitting import decode
 
 _WINDOWS_1252 = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
 _ESCAPED_BYTES = {0xDC00 + byte: _WINDOWS_1252[byte] for byte in range(128, 256)}
+
+
+def apply_header(payload: bytes, content_type: str | None) -> bytes:
+    """As `apply_charset`, with ISO-8859-1 read as Windows-1252."""
+    decoded = apply_charset(payload, content_type)
+    is_latin = decoded is not payload and header_codec(content_type) == "iso8859-1"
+    return to_utf8(_decode(payload, "cp1252")) if is_latin else decoded
 
 
 def decode_strictly(payload: bytes) -> str:

@@ -1,7 +1,8 @@
-"""Resolve the links of entries against `xml:base` and the feed's URL (RFC 3986, section 5)."""
+"""Resolve the links of entries against `xml:base` and the feed's URL (RFC 3986, section 5); hide secrets."""
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Iterable
 from contextlib import suppress
@@ -13,12 +14,42 @@ from sardonyx import _core
 from sardonyx.inputs.feeds.entries import ParsedFeed
 from sardonyx.inputs.feeds.formats import NAMESPACES, Prefixes, evaluate
 
-__all__ = ["first_link", "split_credentials", "with_base"]
+__all__ = ["first_link", "mask_tokens", "public_url", "split_credentials", "with_base"]
 
 # The first alternative is a password with an unescaped `/`, `?` or `#`, where a port would have to be.
 _USERINFO = re.compile(r"(\s*\w+://)([^/?#:@\[]*:(?!\d*[/?#])[^/?#@]*[/?#][^@]*|[^/?#]*)@")
 _LINKS = "//rss:item/rss:link | //rss:item/rss:enclosure/@url | (//rss:item | //atom:entry)/atom:link/@href"
-_HAS_RELATIVE = f"boolean(({_LINKS})[normalize-space()][not(contains(substring(normalize-space(), 1, 8), ':'))])"
+_HAS_RELATIVE = (
+    f"boolean(({_LINKS})[normalize-space()]"
+    "[not(contains(substring-before(concat(translate(., '?#', '//'), '/'), '/'), ':'))])"
+)
+# Sources are stored under their masked URLs: a change here needs a migration.
+_TOKEN = re.compile(
+    r"([?&](?:(?P<password>pass(?:word|wd)?|pwd)|auth|sig|[\w-]*(?:token|secret|signature)"
+    r"|(?:(?:api|access|auth|pass|private|secret|subscription)[-_]?)?key)=)(?!\*\*\*)(?P<value>[^&#\s]*[^&#\s:;'])",
+    re.IGNORECASE,
+)
+
+
+def mask_tokens(text: str) -> str:
+    """A URL or message without the values of query parameters that are named like secrets.
+
+    A short hash tells tokens apart. Passwords get none, since it would confirm a guess.
+
+    >>> mask_tokens("/feed?keyword=a&pwd=b: refused"), mask_tokens("?token=a") == mask_tokens("?token=b")
+    ('/feed?keyword=a&pwd=***: refused', False)
+    """
+
+    def mask(found: re.Match[str]) -> str:
+        digest = hashlib.blake2b(found["value"].encode(errors="replace"), digest_size=4).hexdigest()
+        return f"{found[1]}***{'' if found['password'] else digest}"
+
+    return _TOKEN.sub(mask, text)
+
+
+def public_url(url: str) -> str:
+    """A URL as it is shown and stored: without `user:password`, and with its tokens masked."""
+    return mask_tokens(split_credentials(url)[0])
 
 
 def split_credentials(url: str) -> tuple[str, str | None]:

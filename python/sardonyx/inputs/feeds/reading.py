@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from sardonyx.errors import EncodingError, NotWellFormedError, UnreadEntityError
-from sardonyx.inputs.charsets import apply_charset, to_utf8
-from sardonyx.inputs.feeds.decoding import decode_leniently
+from sardonyx.inputs.charsets import to_utf8
+from sardonyx.inputs.feeds.decoding import apply_header, decode_leniently
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import ENTRIES, format_of
 from sardonyx.inputs.feeds.links import with_base
@@ -54,7 +54,7 @@ def read_feed(
     >>> feed.repairs, next(feed.entries()).payload
     (('bare_ampersand',), b'<rss><channel><item>Q&amp;A</item></channel></rss>')
     """
-    decoded = apply_charset(payload, content_type) if isinstance(payload, bytes) else to_utf8(payload)
+    decoded = apply_header(payload, content_type) if isinstance(payload, bytes) else to_utf8(payload)
     repairs: set[str] = set()
     try:
         parsed = ParsedFeed(decoded, limits)

@@ -36,6 +36,8 @@ _MARKUP = re.compile(
     re.DOTALL | re.ASCII,
 )
 _REFERENCE = re.compile(rf"&(?:(?:#0*([0-9]{{1,8}})|#[xX]0*([0-9a-fA-F]{{1,8}})|({_NAME}));)?")
+_SURROGATES = re.compile("&#(5[56][0-9]{3}|xd[89ab][0-9a-f]{2});&#(5[67][0-9]{3}|xd[c-f][0-9a-f]{2});", re.IGNORECASE)
+_ENTRY_TAG = re.compile(r"<(/?)(?:\w++:)?(?:item|entry)[\s>]")
 _INTERNAL_ENTITY = re.compile(r"""<!ENTITY\s++([^\s<]++)\s++["']""")
 _ROOTS = ("rss", "feed", "RDF", "Channel")
 _ENTRIES = ("item", "entry")
@@ -115,9 +117,7 @@ class _Writer:
             position = markup.end()
             if markup["start"]:
                 self._start(markup)
-            elif not markup["end"]:
-                self._other(markup[0])
-            elif not self._end(markup):
+            elif not (self._end(markup) if markup["end"] else self._other(markup[0])):
                 return None
             if len(self._stack) > _DEEPEST:
                 return None
@@ -127,18 +127,31 @@ class _Writer:
         return None
 
     def _text(self, text: str) -> None:
-        text = _REFERENCE.sub(self._reference, text)
+        text = self._references(text)
         if "<" in text or "]]>" in text:
             self.repairs.add("stray_markup")
             text = text.replace("<", "&lt;").replace("]]>", "]]&gt;")
         self.parts.append(text)
 
-    def _other(self, markup: str) -> None:
-        """A CDATA section, comment or processing instruction."""
+    def _other(self, markup: str) -> bool:
+        """A CDATA section, comment or processing instruction. False if a malformed one hides the end of an entry."""
         if markup.startswith("<![") or _is_well_formed(f"<a>{markup}</a>"):
             self.parts.append(markup)
-        else:
-            self.repairs.add("stray_markup")
+            return True
+        self.repairs.add("stray_markup")
+        first = _ENTRY_TAG.search(markup)
+        return first is None or not first[1]
+
+    def _surrogates(self, references: re.Match[str]) -> str:
+        """Some programs write an emoji as references to its two UTF-16 code units."""
+        high, low = (int(each[1:], 16) if each[0] in "xX" else int(each) for each in references.groups())
+        if not 0xD800 <= high < 0xDC00 <= low < 0xE000:
+            return references[0]
+        self.repairs.add("control_character")
+        return f"&#{0x10000 + (high - 0xD800) * 0x400 + low - 0xDC00};"
+
+    def _references(self, text: str) -> str:
+        return _REFERENCE.sub(self._reference, _SURROGATES.sub(self._surrogates, text)) if "&" in text else text
 
     def _reference(self, reference: re.Match[str]) -> str:
         decimal, hexadecimal, name = reference.groups()
@@ -164,7 +177,7 @@ class _Writer:
         for attribute in _ATTRIBUTE.finditer(tag["attributes"]):
             if attribute[1] in attributes:
                 self.repairs.add("stray_markup")
-            attributes.setdefault(attribute[1], _REFERENCE.sub(self._reference, attribute[0]))
+            attributes.setdefault(attribute[1], self._references(attribute[0]))
         declared = [_local(each) for each in attributes if each.startswith("xmlns:")]
         self.parts += (f"<{name}{''.join(attributes.values())}", tag["close"])
         self._stack.append(_Open(name, declared, len(self.parts) - 1))

@@ -7,7 +7,6 @@ import logging
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
 from typing import NamedTuple, ParamSpec, TypeVar
@@ -15,17 +14,18 @@ from typing import NamedTuple, ParamSpec, TypeVar
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds import Entry
-from sardonyx.inputs.feeds.links import first_link, split_credentials
+from sardonyx.inputs.feeds.links import first_link, mask_tokens, public_url, split_credentials
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.model import Document, in_utc
 from sardonyx.profiles import Profile
+from sardonyx.service.formats.identity import Incoming
 from sardonyx.service.service import Service
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.contents import Contents, ContentsReader
-from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError
+from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, embedded, last_number, publish
-from sardonyx.service.sources.upgrade import published_before
+from sardonyx.service.sources.upgrade import published_before, warn_of_old_prefixes
 
 __all__ = ["FeedReader"]
 
@@ -66,7 +66,9 @@ class FeedReader:
         self._service = service
         self._workers = pool.workers
         self._memory = memory
-        self._url = source.name
+        self._name = source.name
+        self._url = source.feed or ""
+        self._has_checked_version = False
         self._every = timedelta(seconds=source.seconds)
         self._fetcher = Fetcher(pool, source)
         self._contents = ContentsReader(service, memory.stream, source)
@@ -105,7 +107,7 @@ class FeedReader:
             # Whatever it is, the next poll may go well.
             _logger.exception("reading the feed %s failed", self._memory.source_id)
             error = f"{type(failure).__name__}: {failure}"
-        error = error and FORBIDDEN_CHARACTERS.sub("\ufffd", error[:_ERROR_CHARACTERS])
+        error = error and FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(error)[:_ERROR_CHARACTERS])
         await self._work(self._memory.keep, items, error, wait, is_partial=not has_failed)
         return wait
 
@@ -140,10 +142,11 @@ class FeedReader:
         """The items that are published now, and what went wrong with the others."""
         memory = self._memory
         conditions = {"If-None-Match": memory.etag, "If-Modified-Since": memory.last_modified}
-        response = await self._fetcher.get(self._url, {name: value for name, value in conditions.items() if value})
+        url = split_credentials(self._url)[0]
+        response = await self._fetcher.get(url, {name: value for name, value in conditions.items() if value})
         if response is None:
             return memory.present, None
-        contents = await self._work(self._contents.of_source, response, memory.source_id)
+        contents, known = await self._work(self._parse, response)
         repairs = " ".join(sorted(contents.repairs)) or None
         if repairs not in (None, memory.repairs):
             _logger.warning("the feed %s is not well-formed and was repaired: %s", memory.source_id, repairs)
@@ -151,7 +154,6 @@ class FeedReader:
         if contents.is_document:
             items = await self._publish_whole(contents)
         else:
-            known = await self._work(published_before, self._service, memory, self._contents, response, contents)
             items = await self._publish_parts(contents, known | memory.items.keys(), response.url)
         errors = contents.errors
         # A conditional request would hide the entries that failed.
@@ -161,6 +163,16 @@ class FeedReader:
         )
         others = f" (and {len(errors) - 1} more)" if len(errors) > 1 else ""
         return items, f"{errors[0]}{others}" if errors else None
+
+    def _parse(self, response: Response) -> tuple[Contents, set[str]]:
+        """What a response holds, and what an earlier release published of it."""
+        contents = self._contents.of_source(response, self._memory.source_id)
+        if contents.is_document:
+            return contents, set()
+        if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
+            warn_of_old_prefixes(self._service, self._memory, *next(iter(contents.entries.values())))
+            self._has_checked_version = True
+        return contents, published_before(self._service, self._memory, self._url, self._contents, response, contents)
 
     async def _publish_whole(self, contents: Contents) -> Mapping[str, str]:
         """A URL that leads to a document itself, which changes now and then."""
@@ -189,10 +201,14 @@ class FeedReader:
         return {key: _PUBLISHED for key in (*contents.documents, *contents.entries) if key not in failed}
 
     def _as_documents(self, entries: _Entries) -> list[Document]:
-        documents = []
+        documents: list[Document] = []
+        stream = self._memory.stream
         for entry, profile in entries:
-            named = document_of(entry.payload, profile.facts(entry.payload), self._url, self._memory.stream)
-            documents.append(replace(named, document_id=f"{named.document_id}#{entry.fingerprint[:8]}"))
+            facts = profile.facts(payload := entry.payload)
+            name = f"{document_of(payload, facts, self._name, stream).document_id}#{entry.fingerprint[:8]}"
+            fields = (name, payload, stream, facts.timestamp)
+            is_own = profile is self._service.profile(stream)  # then publishing need not read it again
+            documents.append(Incoming(*fields, facts) if is_own else Document(*fields))
         return documents
 
     async def _publish_linked(self, entries: _Entries, url: str) -> dict[str, str]:
@@ -225,7 +241,7 @@ class FeedReader:
         if not isinstance(target, str):
             return target
         if (moment := self._not_before.get(target)) is not None:
-            return f"{split_credentials(target)[0]} asked to wait until {moment:%H:%M} UTC"
+            return f"{public_url(target)} asked to wait until {moment:%H:%M} UTC"
         try:
             return await self._fetch_link(target, is_last_attempt=retry.failures >= _REPAIRS)
         except FetchError as failure:
@@ -240,7 +256,7 @@ class FeedReader:
 
     def _target(self, entry: bytes | str, profile: Profile, url: str) -> _Target:
         try:
-            if inline := embedded(self._service, self._memory.stream, entry, self._url):
+            if inline := embedded(self._service, self._memory.stream, entry, self._name):
                 return inline
             if link := first_link(_core.Document.parse(entry), profile.document.link, url, profile.prefixes()):
                 return link
@@ -251,7 +267,7 @@ class FeedReader:
 
     async def _fetch_link(self, link: str, *, is_last_attempt: bool) -> list[Document]:
         """Raises `FetchError`, also for a broken document that its publisher may still correct."""
-        name = split_credentials(link)[0]
+        name = public_url(link)
         response = await self._fetcher.get(link, {"Accept": _ACCEPTED})
         if response is None:
             raise FetchError(f"{name} answered 304 to an unconditional request")

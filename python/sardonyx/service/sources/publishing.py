@@ -42,7 +42,7 @@ def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> li
 async def publish(
     service: Service, documents: Sequence[Document], *, since: Sequence[int] = (), has_final_ids: bool = False
 ) -> None:
-    """Publish documents in their order. Those that the store has are left out.
+    """Publish documents of one stream in their order. Those that the store has are left out.
 
     If it has another one of the same id, the id gets a hash of the content: publishers use ids again, and an alert that
     was corrected must not be lost. With `has_final_ids` one id is one document, whatever surrounds it.
@@ -75,7 +75,9 @@ def _names(name: str, payload: bytes, before: int) -> Iterator[str]:
 
 def _new(service: Service, documents: Sequence[Document], since: Sequence[int], has_final_ids: bool) -> list[Document]:
     found: dict[str, Document] = {}
-    documents = disambiguate(documents, service.profile, Lookup(service.store))
+    lookup, stream = Lookup(service.store), documents[0].stream
+    documents = disambiguate(documents, service.profile, lookup)
+    namesakes = lookup.by_ids(stream, [each.document_id for each in documents])
     for document, number_before in zip(documents, since, strict=True):
         # An envelope changes while most of its contents stay, and these are not news.
         before = 0 if isinstance(document, Incoming) and document.was_wrapped else number_before
@@ -83,8 +85,8 @@ def _new(service: Service, documents: Sequence[Document], since: Sequence[int], 
         name = document.document_id
         for candidate in _names(name, payload, before):
             same = found.get(candidate)
-            number = service.document_number(document.stream, candidate)
-            stored = None if number is None else service.document(number)
+            taken = namesakes if candidate == name else lookup.by_ids(stream, [candidate])
+            number, stored = taken.get(candidate, (None, None))
             known = same.payload if same is not None else stored.payload if stored is not None else None
             if known is None:
                 found[candidate] = replace(document, document_id=candidate, payload=payload)

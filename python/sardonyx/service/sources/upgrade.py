@@ -6,6 +6,7 @@ envelopes, Atom 0.3 and RSS in a namespace as one document.
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,8 +14,10 @@ from dataclasses import replace
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.feeds.formats import ENTRIES, evaluate
+from sardonyx.inputs.feeds.entries import Entry
+from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
+from sardonyx.profiles import Profile
 from sardonyx.service.service import Service
 from sardonyx.service.sources.contents import Contents, ContentsReader
 from sardonyx.service.sources.fetching import FetchError, Response
@@ -22,20 +25,22 @@ from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, fingerprint
 from sardonyx.store import sources
 
-__all__ = ["published_before"]
+__all__ = ["published_before", "warn_of_old_prefixes"]
 
+_logger = logging.getLogger("sardonyx")
+_OLD_ROOTS = ("", EXTENSIONS["atom"], EXTENSIONS["rdf"])
 _DECLARED = re.compile(rb"""<\?xml[^>]*?encoding\s*=\s*["']([\w.-]+)["']""")
 _MAX_CANDIDATES = 1000
 
 
 def published_before(
-    service: Service, memory: Memory, reader: ContentsReader, response: Response, contents: Contents
+    service: Service, memory: Memory, url: str, reader: ContentsReader, response: Response, contents: Contents
 ) -> set[str]:
-    """Today's fingerprints of what that release published from this source. Blocks."""
+    """Today's fingerprints of what that release published from this source, which it named by its whole URL. Blocks."""
     known: set[str] = set()
     stored: list[bytes] = []
     if mark := memory.present.get(memory.source_id):
-        stored += _whole_document(service, memory, mark, response.payload)
+        stored += _whole_document(service, memory.stream, url, mark, response.payload)
     old = {item for item, mark in memory.items.items() if not mark}
     if old and contents.entries.keys() - memory.items.keys():
         pairs = set(_fingerprint_pairs(response))
@@ -44,7 +49,7 @@ def published_before(
         unmatched = [*(old & memory.present.keys()) - {then for then, _ in pairs}][:_MAX_CANDIDATES]
         for key in (contents.entries.keys() - memory.items.keys() - known) if unmatched else ():
             entry, profile = contents.entries[key]
-            name = document_of(b"", profile.facts(entry.payload), memory.source_id, memory.stream).document_id
+            name = document_of(b"", profile.facts(entry.payload), url, memory.stream).document_id
             stored += sources.payloads(service.store, memory.stream, [f"{name}#{each[:8]}" for each in unmatched])
     for payload in stored:
         with suppress(DocumentError, FetchError):
@@ -55,10 +60,23 @@ def published_before(
     return known
 
 
-def _whole_document(service: Service, memory: Memory, mark: str, current: bytes) -> list[bytes]:
+def warn_of_old_prefixes(service: Service, memory: Memory, entry: Entry, profile: Profile) -> None:
+    """Log if a feed is in a namespace that subscriptions lack: they keep the prefixes that they were stored with."""
+    uri = evaluate(_core.Document.parse(entry.payload), "namespace-uri(/*)")
+    if uri not in _OLD_ROOTS and (
+        name := sources.subscription_without(service.store, memory.stream, profile.name, uri)
+    ):
+        _logger.warning(
+            "the feed %s is in the namespace %s, which subscriptions such as %r do not bind to the prefix %s, so they "
+            "miss its entries; add it to their namespaces, or register filters again without namespaces",
+            memory.source_id, uri, name, profile.name,
+        )  # fmt: skip
+
+
+def _whole_document(service: Service, stream: str, url: str, mark: str, current: bytes) -> list[bytes]:
     """The last response that was published whole, unless retention has deleted it."""
     digest, _, number = mark.partition(" ")
-    candidates = sources.payloads(service.store, memory.stream, [memory.source_id, f"{memory.source_id}#{digest}"])
+    candidates = sources.payloads(service.store, stream, [url, f"{url}#{digest}"])
     if (newest := service.document(int(number or 0))) and newest.payload:
         candidates.append(newest.payload)
     return [each for each in (current, *candidates) if fingerprint(each) == digest][:1]
