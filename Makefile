@@ -103,9 +103,10 @@ newest: ## `make test` with the newest versions that pyproject.toml allows, and 
 	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
 	$(MAKE) test VENV=.venv-newest LOCKED=PIP_QUIET=1
 
-lint: install ## formatting and lints of Python and Rust
+lint: install ## formatting and lints of Python and Rust, and the import layers
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
+	$(BIN)/lint-imports --no-cache
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
 
