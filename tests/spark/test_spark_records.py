@@ -94,7 +94,7 @@ def test_pipelines_unpack_with_the_ids_of_all_runners(spark, tmp_path, record, i
     broker = Broker()
     broker.register("1", QUERY)
     broker.save(tmp_path / "index")
-    source = {"path": str(tmp_path / "in"), "record": record}
+    source = {"path": str(tmp_path / "in"), "record": record, "stream": "fleet"}
     if is_remote:
         source = {"path": "viewfs://port/d/in", "options": {"fs.viewfs.mounttable.port.link./d": tmp_path.as_uri()}}
     checkpoint, out = str(tmp_path / "checkpoint") if is_stream else None, str(tmp_path / "out")

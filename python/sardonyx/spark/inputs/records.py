@@ -61,7 +61,9 @@ def record_rows(
 def document_rows(files: DataFrame, reader: FileReader, path: str = "path", **options: Any) -> DataFrame:
     """`record_rows` with the options of `SplitTask`."""
     task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, **options)
-    fields = [field for field in files.schema.fields if field.name != task.content]
+    kept = (field for field in files.schema.fields if field.name != task.content)
+    # Spark compares nullability, and the task's columns are all nullable, also those of literals.
+    fields = [StructField(field.name, field.dataType, True, field.metadata) for field in kept]
     fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
     fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
     return files.mapInArrow(task, StructType(fields))
