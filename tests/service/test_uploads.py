@@ -8,6 +8,7 @@ import json
 import lzma
 from pathlib import Path
 
+import pytest
 from fastapi.testclient import TestClient
 
 from sardonyx import Document
@@ -17,6 +18,12 @@ from tests.support.containers import tarred, zipped
 
 PLAIN, ALERTS = "/v1/streams/s/documents", "/v1/streams/alerts/documents"
 LINES = {"Content-Type": "application/x-ndjson"}
+
+
+@pytest.fixture
+def service(tmp_path: Path, store_file: Path) -> Service:
+    """The service of `client`, which also unwraps what is PUT."""
+    return make(tmp_path, streams={"alerts": {"profile": "cap", "unwrap": True}})
 
 
 def envelope(*names: str, status: str = "Actual") -> str:
