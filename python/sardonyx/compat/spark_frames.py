@@ -147,7 +147,8 @@ def match(
     prepared = _prepared(subscriptions, index_directory, limits)
     results = _results(chosen, _shipped(prepared.generation, given_limits(limits)), output_bytes)
     if prepared.generation.joins and _joins is not None:
-        joined = joining.join(chosen, prepared, **{name: name for name in _INPUTS}, joins=_joins, limits=limits)
+        columns: dict[str, Any] = {name: name for name in _INPUTS}
+        joined = joining.join(chosen, prepared, **columns, joins=_joins, limits=limits)
         results = results.union(_of_joins(joined, prepared.generation.number))
     elif prepared.generation.joins:
         warnings.warn(f"{prepared.generation.joins} subscriptions are joins, which match leaves out", stacklevel=2)
