@@ -10,6 +10,7 @@ import sys
 import tarfile
 import tracemalloc
 import zipfile
+import zlib
 
 import pytest
 
@@ -54,6 +55,22 @@ def test_concatenated_streams_are_one_file(name):
 def test_members_are_documents(name):
     archive = ARCHIVERS[name](TWO)
     assert read(archive) == read(Pipe(archive)) == {"f!/a.xml": b"<a/>", "f!/dir/b.xml": b"<b/>"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "cp437"])
+def test_zip_names_without_the_unicode_flag(encoding):
+    name = "März".encode(encoding)
+    archive = zipped({"x" * len(name): b"<a/>"}).replace(b"x" * len(name), name)
+    assert read(archive) == {"f!/März": b"<a/>"}
+
+
+def test_the_checksum_of_a_zstd_member_is_verified():
+    content = b"<a>100</a>"
+    with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
+        archive.writestr(entry := zipfile.ZipInfo("a"), COMPRESSORS["zstd"](content))
+        entry.compress_type, entry.file_size, entry.CRC = 93, len(content), zlib.crc32(content)
+    assert read(file.getvalue()) == {"f!/a": content}
+    assert "corrupt" in str(read(file.getvalue().replace(b">100<", b">900<"))["f!/a"])
 
 
 @pytest.mark.parametrize("name", [name for name in ARCHIVERS if name not in ("tar", "tar.zstd")])  # no checksum

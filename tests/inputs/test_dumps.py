@@ -85,6 +85,18 @@ def test_a_document_that_needs_no_entity_is_unchanged():
         assert [each.payload for each in read_documents(payload, dtd=DTD)] == [payload]
 
 
+@pytest.mark.parametrize(
+    "declarations",
+    [
+        "<!ELEMENT a ANY><!ATTLIST a xlink:type CDATA #FIXED 'simple'>",
+        "<!ELEMENT r ANY><!ELEMENT r ANY>",
+        "<!ELEMENT r ANY><!ATTLIST r one ID #IMPLIED two ID #IMPLIED>",
+    ],
+)
+def test_a_dtd_need_only_be_well_formed(declarations):
+    assert values(b"<r>&o;</r>", dtd=f"{declarations}<!ENTITY o 'ö'>") == ["ö"]
+
+
 def test_local_modules_are_read_and_nothing_is_fetched(tmp_path):
     folder = tmp_path / "my dtd é"
     folder.mkdir()

@@ -6,7 +6,9 @@ import copy
 import stat
 import tarfile
 import zipfile
+import zlib
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import IO, Any, TypeAlias
 
 from sardonyx.errors import LimitError
@@ -38,6 +40,9 @@ def zip_entries(file: IO[bytes], budget: Budget) -> Iterator[Entry]:
             if b"PK\1\2" in entry.comment:  # a wrong length, by which `zipfile` overlooks the next entries
                 raise zipfile.BadZipFile("entries of its directory overlap")
             path = entry.filename.replace("\\", "/")
+            if not entry.flag_bits & 0x800:  # macOS and others write UTF-8 without this flag
+                with suppress(UnicodeError):
+                    path = path.encode("cp437").decode()
             if stat.S_ISLNK(entry.external_attr >> 16):
                 yield path, None
             elif not path.endswith("/"):
@@ -47,7 +52,7 @@ def zip_entries(file: IO[bytes], budget: Budget) -> Iterator[Entry]:
 def _zip_content(archive: zipfile.ZipFile, entry: zipfile.ZipInfo) -> Iterator[bytes]:
     if entry.flag_bits & 1:
         raise unreadable("the zip member is encrypted: unpack the archive with its password first")
-    method = _ZIP_METHODS.get(entry.compress_type)
+    method, expected, crc = _ZIP_METHODS.get(entry.compress_type), entry.CRC, 0
     if method is not None:
         entry = copy.copy(entry)
         entry.compress_type, entry.file_size = zipfile.ZIP_STORED, entry.compress_size
@@ -55,7 +60,11 @@ def _zip_content(archive: zipfile.ZipFile, entry: zipfile.ZipInfo) -> Iterator[b
     with format_errors("zip"), archive.open(entry) as file:
         # Of LZMA, `zipfile` decompresses all that it reads at once.
         content = chunks(file.read, 4096 if entry.compress_type == zipfile.ZIP_LZMA else CHUNK_BYTES)
-        yield from content if method is None else decompress(method, Stream(content))
+        for data in content if method is None else decompress(method, Stream(content)):
+            crc = zlib.crc32(data, crc)
+            yield data
+        if crc != expected:
+            raise zipfile.BadZipFile("wrong CRC-32")
 
 
 class _ZipFile:

@@ -10,6 +10,7 @@ import codecs
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -58,15 +59,19 @@ class Entities:
                 is_remote = "://" in url and not url.startswith("file:")
                 return self.resolve_string("", context) if is_remote else None
 
-        parser = etree.XMLParser(load_dtd=True, no_network=True, resolve_entities=False, remove_comments=True)
+        # Without `recover`, validity errors such as an element declared twice would refuse the DTD.
+        parser = etree.XMLParser(
+            recover=True, load_dtd=True, no_network=True, resolve_entities=False, remove_comments=True
+        )
         parser.resolvers.add(Resolver())
         probe = f'<!DOCTYPE a [<!ENTITY % sardonyx.dtd SYSTEM "{uri}">%sardonyx.dtd;]><a/>'
-        try:
-            tree = etree.fromstring(probe, parser).getroottree()
-        except etree.XMLSyntaxError:
-            first, what = parser.error_log.filter_from_errors()[0], "the text" if is_text else source
+        with suppress(etree.XMLSyntaxError):  # the log has it
+            root = etree.fromstring(probe, parser)
+        if fatal := parser.error_log.filter_from_fatals():
+            first, what = fatal[0], "the text" if is_text else source
             place = f"line {first.line}, column {first.column}"
-            raise SettingsError(f"dtd: {what} is not a DTD: {place}: {first.message}") from None
+            raise SettingsError(f"dtd: {what} is not a DTD: {place}: {first.message}")
+        tree = root.getroottree()
         # lxml lists parameter entities among the others; only its serialisation tells them apart.
         written = _DECLARATION.findall(etree.tostring(tree, encoding="unicode"))
         general = {(name, double or single) for name, double, single in written}
