@@ -13,7 +13,7 @@ import logging
 import os
 import struct
 from collections.abc import Iterable
-from typing import Literal, cast, get_args
+from typing import Any, Literal, cast, get_args
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -62,6 +62,8 @@ class NotificationIds:
         self.rule = chosen_rule(rule)
         """None: nobody chose one."""
         self.warns = self.rule != "with_stream"
+        self.history: list[tuple[int, IdRule | None]] | None = None
+        """In the service: each change of the rule, with the number of the last notification before it."""
         self._streams: dict[int, str | None] = {}
 
     def make(self, document_id: str, subscription_id: str, stream: str | None) -> str:
@@ -77,18 +79,17 @@ class NotificationIds:
         streams = pc.fill_null(streams.cast(pa.string()), "")
         return pc.if_else(pc.equal(streams, ""), plain, pa.array(_core.notification_ids(streams, plain)))
 
-    def of_stored(
-        self, stored: str | None, document_id: str, subscription_id: str, stream: str | None, in_service: bool = False
-    ) -> str:
+    def of_stored(self, stored: str | None, document_id: str, subscription_id: str, stream: str | None) -> str:
         """The id of a row of the log, whose own is null, a join's, or made by either rule."""
-        plain = notification_id(document_id, subscription_id)
-        if self.rule is None and not in_service:
-            return stored or plain
-        qualified = _with_stream(plain, stream)
-        if stored is None or stored in (plain, qualified):
-            return plain if self.rule == "without_stream" else qualified
-        # By default the service hashes the stream into a join's id too, and issued ids must stay.
-        return _with_stream(stored, stream) if self.rule is None else stored
+        return _of_stored(self.rule, stored, notification_id(document_id, subscription_id), self.rule and stream)
+
+    def issued(self, row: Any, stream: str | None) -> str:
+        """The id of a row of the log in the service: by the rule of the time when it was logged."""
+        history = [(0, self.rule)] if self.history is None else self.history
+        rule = next((each for after, each in reversed(history) if row.number > after), None)
+        if rule is None and row.document is None:
+            stream = None  # by default that of a derived document does not count
+        return _of_stored(rule, row.notification_id, notification_id(row.document_id, row.subscription_id), stream)
 
     def observe(self, documents: Iterable[tuple[str, str | None]]) -> None:
         """Take note of the ids and streams of documents that have notifications."""
@@ -106,6 +107,14 @@ class NotificationIds:
                     document_id,
                 )
                 return
+
+
+def _of_stored(rule: IdRule | None, stored: str | None, plain: str, stream: str | None) -> str:
+    qualified = _with_stream(plain, stream)
+    if stored is None or stored in (plain, qualified):
+        return plain if rule == "without_stream" else qualified
+    # By default the service hashes the stream into a join's id too, and issued ids must stay.
+    return _with_stream(stored, stream) if rule is None else stored
 
 
 def _with_stream(plain: str, stream: str | None) -> str:

@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import lzma
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
+from unittest.mock import ANY
 
 import psycopg
 import pytest
@@ -49,12 +52,21 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
     return unpack("store.db", tmp_path) if request.param == "sqlite" else request.getfixturevalue("installed")
 
 
-def test_opening_moves_only_the_version(old: Database) -> None:
-    """After that the application can start to use Alembic."""
-    before = {key: value for key, value in snapshot(old).items() if not key[2].startswith("alembic_version")}
-    with Store(old) as store, closing(Matcher(store)) as matcher:
-        assert set(matcher.match_batch([Document("x", ORDER, "shop")]).ids()[0]) - {"hooked"} == set(MATCHES)
+@contextmanager
+def upgraded(old: Database, moved: tuple[str, ...] = ()) -> Iterator[None]:
+    """As `unchanged`, except that three tables gain an empty column."""
+    before: dict[Any, Any] = {key: value for key, value in snapshot(old).items() if not key[2].startswith(moved)}
+    for key, (_, rows) in before.items():
+        if key[2] in ("endpoint", "source", "store"):
+            before[key] = ANY, [(*row, None) for row in rows]
+    yield
     assert snapshot(old, before) == before
+
+
+def test_opening_keeps_the_data_and_moves_the_version(old: Database) -> None:
+    """After that the application can start to use Alembic."""
+    with upgraded(old, ("alembic_version",)), Store(old) as store, closing(Matcher(store)) as matcher:
+        assert set(matcher.match_batch([Document("x", ORDER, "shop")]).ids()[0]) - {"hooked"} == set(MATCHES)
     assert sql(old, "SELECT * FROM sardonyx_version") == [("0006",)]
     sql(old, *APPLICATION)
     with unchanged(old, may_add=False):
@@ -66,7 +78,7 @@ def test_opening_moves_only_the_version(old: Database) -> None:
 )
 def test_a_version_table_that_the_application_took_over(old: Database, change: str) -> None:
     sql(old, change)
-    with unchanged(old), Store(old) as store:
+    with upgraded(old), Store(old) as store:
         assert "big" in store.broker()
 
 
@@ -223,4 +235,22 @@ def test_the_upgrade_removes_feed_passwords(old: Database) -> None:
     assert sql(old, "SELECT source_id, item FROM source_item") == [("http://a.example/feed",) * 2]
     for table in ("document", "notification"):
         ids = sql(old, f"SELECT DISTINCT document_id FROM {table} WHERE substr(document_id, 1, 4) = 'http'")
-        assert [each.partition("#")[0] for (each,) in ids] == ["http://a.example/feed"] * 2
+        assert sorted(ids) == [(url("first%25"),), (url("second"),)]  # notification ids are computed from them
+
+
+@pytest.mark.parametrize("role", ["SUPERUSER", "IN ROLE {owner}"])
+def test_another_role_upgrades_for_the_owner(installed: str, role: str) -> None:
+    owner, admin = (f"{name}_{role[:2].lower()}" for name in ("owner", "admin"))
+    names = sql(installed, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+    sql(installed, f"CREATE ROLE {owner} LOGIN", *(f'ALTER TABLE "{name}" OWNER TO {owner}' for (name,) in names))
+    sql(installed, f"CREATE ROLE {admin} LOGIN {role.format(owner=owner)}", f"GRANT CREATE ON SCHEMA public TO {admin}")
+    for name in (admin, owner):
+        with Store(installed.replace("postgres@", f"{name}@")) as store:
+            assert has_extras(store.engine)
+
+
+def test_the_upgrade_opens_no_way_around_row_level_security(installed: str) -> None:
+    sql(installed, "CREATE ROLE tenant", "GRANT SELECT ON ALL TABLES IN SCHEMA public TO tenant")
+    sql(installed, "ALTER TABLE notification ENABLE ROW LEVEL SECURITY")
+    Store(installed).close()
+    assert sql(installed, "SELECT has_table_privilege('tenant', 'sardonyx_held_notification', 'SELECT')") == [(False,)]

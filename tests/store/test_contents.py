@@ -44,6 +44,19 @@ def test_the_rule_of_ids_in_sql(database: str, rule: Any, caplog: Any) -> None:
             assert ids(matcher.publish_many(DOCUMENTS)) == EXPECTED[rule]
 
 
+def test_ids_that_the_service_issued_outlive_a_change_of_the_rule(start: Start) -> None:
+    issued: list[str] = []
+    for name, rule in zip("12345", [None, "without_stream", "without_stream", "with_stream", None], strict=True):
+        way = start(broker={"notification_ids": rule})
+        assert ids(way.settle()) == issued
+        way.register(("s", "/a"), ("join", "SELECT <b/> FROM shop/a->x", "xscl"))
+        way.publish(Document(name, "<a/>", "shop"))
+        *earlier, of_filter, of_join = ids(way.settle())
+        assert earlier == issued
+        assert (of_filter == notification_id(name, "s")) == (rule == "without_stream")
+        issued += [of_filter, of_join]
+
+
 def test_the_store_chooses_for_any_broker() -> None:
     broker = Broker()
     broker.register("s1", "/a")

@@ -1,13 +1,17 @@
 """A subscription gets documents in the order of their acknowledgement, and each delay takes its own time."""
 
+from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
+
 import pytest
 import sqlalchemy as sa
 
-from sardonyx import Document
+from sardonyx import Broker, Document, Notification
 from sardonyx.relational import install
-from sardonyx.store import tables
+from sardonyx.store import Store, match_waiting, notifications, tables
 from tests.sql.test_embedded import insert
 from tests.store.conftest import DAY, SOON, Start, Way
+from tests.support.databases import sql
 
 CROWD = [(f"crowd{number}", "/alert") for number in range(9)]
 
@@ -76,3 +80,88 @@ def test_notifications_of_one_delay_arrive_together(start: Start, kind: type[Way
         oldest = sa.update(tables.held_notification).filter_by(document_id="1", subscription_id="daily")
         connection.execute(oldest.values(due_at=sa.func.current_timestamp()))
     assert (received(way, "daily"), received(way, "weekly")) == ("123", "")
+
+
+def test_the_queue_takes_no_statement_for_each_document(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Or publishers, who take none either, would outrun it."""
+    way, statements = start(), list[object]()
+    way.register(*CROWD, ("z", "/*"))
+    way.publish(Document("0", "<alert/>"))
+    monkeypatch.setattr(notifications, "MANY", 400)
+    for first in range(1, 500, 100):
+        way.publish(*(Document(str(number), "<cancel/>") for number in range(first, first + 100)))
+    sa.event.listen(way.store.engine, "before_cursor_execute", lambda *given: statements.append(given))
+    notifications.flush_next(way.store)
+    assert len(statements) < 15
+    assert len(way.column(tables.notification.c.number)) == 400
+    notifications.flush_next(way.store)
+    assert [each.document_id for _, each in way.store.notifications()][9:] == list(map(str, range(501)))
+
+
+def test_a_publisher_leaves_other_delays_to_their_own_rules(start: Start) -> None:
+    way = start(Way)
+    way.register(("z", "/a"), ("wanted", "/a"), ("suspended", "/a"), delay=SOON)
+    way.publish(Document("1", "<a/>"))
+    way.register(("z", "/a"))
+    way.publish(Document("2", "<a/>"))
+    start(Way).publish(Document("3", "<a/>"))
+    match_waiting(way.store, lambda _, ids: [name for name in ids if name != "suspended"])
+    assert way.log() == ["1:z", "2:z", "3:z", "1:wanted", "2:wanted", "3:wanted"]
+
+
+def test_waiting_documents_are_read_a_few_megabytes_at_a_time(start: Start) -> None:
+    way = start(Way, SOON)
+    way.register(("z", "/a"))
+    way.publish(*(Document(name, "<a/>") for name in "12345"))
+    spy = patch.object(Broker, "match_batch", autospec=True, side_effect=Broker.match_batch)
+    with patch("sardonyx.store.waiting._BYTES", 8), spy as match:
+        assert received(way) == "12345"
+    assert [len(call.args[1]) for call in match.call_args_list] == [2, 2, 1]
+
+
+@pytest.mark.parametrize("start", ["postgresql"], indirect=True)
+def test_what_sql_held_is_reported_with_its_id(start: Start, database: str) -> None:
+    way = start(Way)
+    for name, delay in {"soon": SOON, "daily": DAY}.items():
+        way.register((name, "/a"), delay=delay)
+    install(way.store)
+    way.publish(Document("1", "<a/>"))
+    sql(database, "SELECT match_waiting()", "UPDATE sardonyx_held_notification SET due_at = now()")
+    assert list(match_waiting(way.store)) == [Notification.of("1", "daily")]
+
+
+@pytest.mark.parametrize("start", ["postgresql"], indirect=True)
+def test_a_role_that_only_reads_and_inserts_publishes(start: Start, database: str) -> None:
+    way = start()
+    way.register(*CROWD)
+    for name, delay in {"soon": SOON, "z": DAY}.items():
+        way.register((name, "/*"), delay=delay)
+    way.publish(Document("1", "<a/>"))
+    way.settle()
+    way.register(("z", "/*"))
+    way.publish(Document("2", "<alert/>"))
+    names = ", ".join(["sardonyx_version", *tables.metadata.tables])
+    sql(database, "CREATE ROLE appender LOGIN", f"GRANT SELECT, INSERT ON {names} TO appender")
+    sql(database, "GRANT USAGE ON document_number_seq, notification_number_seq TO appender")
+    with Store(database.replace("postgres@", "appender@")) as store:
+        store.publish([Document("3", "<a/>")], store.broker())
+        way.register(("soon", "/*"))
+        store.publish([Document("4", "<a/>")], store.broker())
+    assert sorted(received(way)) == sorted(received(way, "soon")) == list("1234")
+
+
+@pytest.mark.parametrize("start", ["postgresql"], indirect=True)
+def test_a_publisher_waits_for_a_flush_at_any_default_isolation(start: Start, database: str) -> None:
+    name = sa.make_url(database).database
+    sql(database, f"ALTER DATABASE \"{name}\" SET default_transaction_isolation = 'repeatable read'")
+    way, other = start(), start(Way)
+    way.register(*CROWD, ("z", "/*"))
+    way.publish(Document("1", "<alert/>"))
+    with ThreadPoolExecutor(1) as pool, way.store.writing() as connection:
+        notifications.flush(connection, 1)
+        publishing = pool.submit(other.publish, Document("2", "<cancel/>"))
+        blocked = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
+        while not connection.exec_driver_sql(blocked).all():
+            assert not publishing.done()
+    publishing.result()
+    assert received(way) == "12"

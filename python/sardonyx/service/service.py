@@ -50,7 +50,7 @@ from sardonyx.store.claim import Claim
 from sardonyx.store.counting import NOTICES, count_matches, mark_reported, silent
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.opening import open_store
+from sardonyx.store.opening import open_store, start_id_rule
 from sardonyx.store.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
@@ -97,6 +97,8 @@ class Service(Queries):
             url, schema, is_in_data_folder=is_own, notification_ids=self.settings.broker.notification_ids
         )
         super().__init__(store, self.settings.broker)
+        # Recorded once it delivers or publishes: another process may be serving, with another rule.
+        self._has_new_rule = start_id_rule(store, records=False)
         self._copies_bytes = _RESULT_COPIES_BYTES if limit is None and is_own else limit
         self._last_arrival = self.clock.now() - _TICK
         search.prepare(self.store)
@@ -139,6 +141,7 @@ class Service(Queries):
         """Keep other processes from delivering what this one will. Raises `SettingsError` if one does so already."""
         if self._claim is None:
             self._claim = Claim(self.store, self.settings.data)
+            self._has_new_rule = start_id_rule(self.store, records=True)
 
     async def keep_claim(self) -> None:
         """Stop delivering if another process took over, as it can after a restart of the database."""
@@ -196,6 +199,8 @@ class Service(Queries):
             raise InvalidFieldError(f"only the service publishes to the stream {NOTICES!r}; take another name")
         if self.free_bytes() < _ROOM_BYTES:
             await asyncio.to_thread(self._check_room)
+        if self._has_new_rule:
+            self._has_new_rule = start_id_rule(self.store, records=True)
         published = await self._publisher.publish(self._dated(documents) if self.joins.is_used else documents)
         self.metrics.published(published)
         self.intake.count(published)
@@ -395,8 +400,13 @@ class Service(Queries):
         """Call `match_waiting` or `catch_up` with this service's rules."""
         delayed = cache(self.all_delayed)  # most calls need none
         recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
-        match(self.store, recipients.select, self.settings.broker, result_copies_bytes=self._copies_bytes)
-        recipients.forward()
+        match(
+            self.store,
+            recipients.select,
+            self.settings.broker,
+            result_copies_bytes=self._copies_bytes,
+            before_commit=lambda transaction, last: recipients.forward(Lookup(transaction), last),
+        )
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

@@ -74,9 +74,7 @@ def as_records(
     for row, result in zip(rows, _results(connection, rows), strict=True):
         number, name, subscription_id = row.document, row.document_id, row.subscription_id
         stream, payload = documents.get(number or name, (None, None))
-        # By default the stream of a derived document is no part of an id.
-        own = ids.of_stored(row.notification_id, name, subscription_id, stream, in_service=number is not None)
-        about = (row.number, own, number, name, stream, subscription_id)
+        about = (row.number, ids.issued(row, stream), number, name, stream, subscription_id)
         records.append(StoredNotification(*about, row.endpoint, result, row.notified_at, payload))
     return records
 

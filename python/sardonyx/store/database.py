@@ -22,10 +22,12 @@ from sardonyx.store.schema import is_own_file, locate, migrate
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""
 _ROUNDS = 5
-_MAY_READ_EXTRAS = "SELECT " + " AND ".join(
-    f"has_table_privilege('{table.name}', 'SELECT')"
-    for table in (tables.held_notification, tables.shared_result, tables.derived_document)
-)
+_EXTRAS = (tables.held_notification, tables.shared_result, tables.derived_document)
+_TO_DRAIN = {
+    tables.notification_batch: ("SELECT", "DELETE"),
+    tables.held_notification: ("SELECT", "DELETE"),
+    tables.waiting_document: ("SELECT", "UPDATE"),
+}
 
 
 class Database:
@@ -57,10 +59,10 @@ class Database:
                     # Whatever the default is: after waiting for another process, its tables must be visible.
                     connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
                 is_upgraded = migrate(connection, self.namespace)
-                has_extras = is_upgraded and (
-                    connection.dialect.name == "sqlite" or connection.exec_driver_sql(_MAY_READ_EXTRAS).scalar()
+                self.engine.update_execution_options(
+                    has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
+                    drains={table for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)},
                 )
-                self.engine.update_execution_options(has_extras=has_extras)
                 is_ours = is_own_file(Catalog.of(connection, self.namespace))
             if is_ours:
                 engines.enable_wal(self.engine)
@@ -159,6 +161,17 @@ def version_of(connection: sa.Connection) -> int:
 def has_extras(connection: sa.Connection | sa.Engine) -> bool:
     """Whether the tables of held notifications, shared results and derived documents exist for this role."""
     return bool(connection.get_execution_options()["has_extras"])
+
+
+def may_drain(connection: sa.Connection, queue: sa.Table) -> bool:
+    """Whether this role can log what waits in a table. One that may only read and insert still publishes."""
+    exists = queue not in _EXTRAS or has_extras(connection)
+    return exists and queue in connection.get_execution_options()["drains"]
+
+
+def _may(connection: sa.Connection, table: sa.Table, *privileges: str) -> bool:
+    tests = " AND ".join(f"has_table_privilege(to_regclass('{table.name}'), '{each}')" for each in privileges)
+    return connection.dialect.name == "sqlite" or bool(connection.exec_driver_sql(f"SELECT {tests}").scalar())
 
 
 def installation_lags(database: Database) -> bool:

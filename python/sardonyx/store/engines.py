@@ -141,9 +141,10 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
     # Programs join their own tables through `Store.reading`. But beside a chosen schema these may have our names, and
     # would take the place of ours if the schema were dropped.
     statement = namespace.set_search_path(*(() if namespace.is_explicit else namespace.user_path))
-    # A PostgreSQL that matches by itself must skip what this process publishes.
+    # A PostgreSQL that matches by itself must skip what this process publishes. At a stricter default isolation level,
+    # a publisher would fail on a batch of notifications that another transaction is writing.
     publishing = (
-        f"{statement}; SET LOCAL sardonyx.is_publishing = 'yes'; "
+        f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {statement}; SET LOCAL sardonyx.is_publishing = 'yes'; "
         f"SET LOCAL sardonyx.publishing_schema = {literal(namespace.schema)}"
     )
 

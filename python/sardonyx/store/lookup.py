@@ -60,8 +60,8 @@ class Found(NamedTuple):
 class Lookup:
     """Works on a store, or inside a publish transaction, whose own documents it then sees."""
 
-    def __init__(self, source: Database | Transaction) -> None:
-        self._source = source
+    def __init__(self, source: Database | Transaction | sa.Connection) -> None:
+        self._source = source.connection if isinstance(source, Transaction) else source
 
     def by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, Found]:
         """Those of some document ids that a stream has."""
@@ -149,8 +149,8 @@ class Lookup:
 
     def _connection(self, writes: bool = False) -> AbstractContextManager[sa.Connection]:
         source = self._source
-        if isinstance(source, Transaction):
-            return nullcontext(source.connection)
+        if isinstance(source, sa.Connection):
+            return nullcontext(source)
         return source.writing() if writes else source.reading()
 
 

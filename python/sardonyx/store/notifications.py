@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeAlias
 import sqlalchemy as sa
 
 from sardonyx.store import engines, tables
-from sardonyx.store.database import Database, has_extras
+from sardonyx.store.database import Database, has_extras, may_drain
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
@@ -50,7 +50,7 @@ _TEXT_CHARACTERS = 50_000_000
 """So much is written in one statement: databases take a gigabyte at most, and JSON may need six bytes for each."""
 
 _BACKLOG = """
-SELECT EXISTS (SELECT 1 FROM notification_batch), {has_held}, min(delay) FROM (
+SELECT {}, {}, min(delay) FROM (
     SELECT min(delay_seconds) AS delay FROM subscription WHERE delay_seconds IS NOT NULL
     UNION ALL SELECT min(delay_seconds) FROM former_subscription
 ) AS delays
@@ -61,6 +61,11 @@ _AMONG = {
 }
 
 _batch, _notification, _held = tables.notification_batch.c, tables.notification.c, tables.held_notification.c
+_BATCH_SIZE = sa.func.json_array_length(sa.cast(_batch.subscription_ids, sa.JSON().with_variant(sa.Text, "sqlite")))
+_TAKE_BATCHES = sa.text("""
+DELETE FROM notification_batch WHERE number IN :numbers RETURNING number, document,
+    (SELECT d.document_id FROM document AS d WHERE d.number = notification_batch.document), subscription_ids
+""").bindparams(sa.bindparam("numbers", expanding=True))
 
 
 class FanOut(NamedTuple):
@@ -86,9 +91,10 @@ class Backlog(NamedTuple):
 
     @classmethod
     def read(cls, connection: sa.Connection) -> Backlog:
-        """Ask the database, in one statement."""
-        has_held = f"EXISTS (SELECT 1 FROM {tables.held_notification.name})" if has_extras(connection) else "false"
-        return cls(*engines.execute(connection, _BACKLOG.format(has_held=has_held)).fetchone())
+        """Ask the database, in one statement. What this role may not write to the log does not count."""
+        queues = (tables.notification_batch, tables.held_notification)
+        tests = (f"EXISTS (SELECT 1 FROM {each.name})" if may_drain(connection, each) else "false" for each in queues)
+        return cls(*engines.execute(connection, _BACKLOG.format(*tests)).fetchone())
 
 
 def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
@@ -151,16 +157,29 @@ def _parts(rows: Sequence[Row]) -> Iterator[Sequence[object]]:
 
 def flush(connection: sa.Connection, limit: int | None = None) -> None:
     """Turn the oldest batches into rows: all, or until `limit` rows are written."""
-    queue = sa.select(_batch.number, _batch.document, tables.document.c.document_id).join(tables.document)
-    written = 0
-    for number, document, name in connection.execute(queue.order_by(_batch.number).limit(limit)).all():
-        take = sa.delete(tables.notification_batch).where(_batch.number == number).returning(_batch.subscription_ids)
-        # If another process has taken it, this waits for its commit, and so keeps the order.
-        ids = json.loads(connection.scalar(take) or "[]")
-        _insert(connection, FanOut(document, name, ids).rows())
-        written += len(ids)
-        if limit is not None and written >= limit:
-            return
+    last = connection.scalar(sa.select(sa.func.max(_batch.number))) or 0
+    queue = sa.select(_batch.number).where(_batch.number <= last).order_by(_batch.number)
+    head = written = 0
+    while head < last and (limit is None or written < limit):
+        head = connection.scalar(queue.where(_batch.number > head).limit(1)) or last
+        # If another process has taken it, this waits for its commit: the first row is the lock of the queue.
+        count = _write_batches(connection, [head])
+        if 0 < count < MANY:
+            # Small ones go together: with statements for each, publishers would queue them faster.
+            numbers = []
+            for number, size in connection.execute(queue.add_columns(_BATCH_SIZE).limit(MANY - count)).all():
+                if count < MANY:
+                    numbers.append(number)
+                    head, count = number, count + size
+            _write_batches(connection, numbers)
+        written += count
+
+
+def _write_batches(connection: sa.Connection, numbers: Sequence[int]) -> int:
+    taken = connection.execute(_TAKE_BATCHES, {"numbers": numbers}) if numbers else ()
+    rows = [row for _, number, name, ids in sorted(taken) for row in FanOut(number, name, json.loads(ids)).rows()]
+    _insert(connection, rows)
+    return len(rows)
 
 
 def flush_next(database: Database) -> bool:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from pathlib import Path
 
+import sqlalchemy as sa
+
 from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import IdRule, NotificationIds
-from sardonyx.store import Store, engines, search
+from sardonyx.store import Store, engines, search, tables
 from sardonyx.store.catalog import Catalog
 from sardonyx.store.database import has_extras
 from sardonyx.store.horizon import check_sequence
 from sardonyx.store.schema import has_store, is_own_file, schemas_with_stores
 
-__all__ = ["open_store"]
+__all__ = ["open_store", "start_id_rule"]
 
 _log = logging.getLogger("sardonyx")
 
@@ -32,6 +35,20 @@ def open_store(
     store.notification_ids = ids = NotificationIds(notification_ids)
     ids.warns = ids.rule == "without_stream"
     return store
+
+
+def start_id_rule(store: Store, *, records: bool) -> bool:
+    """Apply the store's rule of ids only to later notifications; returns whether a change is left to record."""
+    ids = store.notification_ids
+    with store.reading() as connection:
+        history = json.loads(connection.scalar(sa.select(tables.store.c.notification_id_rules)) or "[]")
+        if is_new := bool(ids.rule != (history[-1][1] if history else None)):
+            history.append((connection.scalar(sa.select(sa.func.max(tables.notification.c.number))) or 0, ids.rule))
+    if is_new and records:
+        with store.writing() as connection:
+            connection.execute(sa.update(tables.store).values(notification_id_rules=json.dumps(history)))
+    ids.history = history
+    return is_new and not records
 
 
 def _open(url: str, schema: str | None, is_in_data_folder: bool) -> Store:

@@ -20,12 +20,12 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import Changes, load, read_changes
 from sardonyx.store.contents import as_notifications
-from sardonyx.store.database import Database, version_of
+from sardonyx.store.database import Database, may_drain, version_of
 from sardonyx.store.documents import key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
-from sardonyx.store.waiting import catch_up, is_overtaken
+from sardonyx.store.waiting import is_overtaken, notify_overtaken
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Publisher", "Store"]
@@ -58,6 +58,9 @@ class Store(Database):
     ...     [(found.document_id, found.subscription_id) for _, found in store.notifications()]
     [('m1', 'big')]
     """
+
+    _caught_up = 0
+    """Subscriptions that lost their delay up to this version have got the documents that waited."""
 
     def __len__(self) -> int:
         """How many subscriptions there are."""
@@ -149,9 +152,14 @@ class Store(Database):
             version = version_of(connection)
             storable = [document for document in given if refusal(document) is None]
             unseen = set(map(key, storable)) - stored(connection, storable)
-            is_behind = is_overtaken(connection)
+            is_behind = (
+                version != self._caught_up
+                and may_drain(connection, tables.waiting_document)
+                and is_overtaken(connection, self._caught_up)
+            )
         if is_behind:
-            catch_up(self, settings=getattr(publisher, "settings", None))
+            notify_overtaken(self, getattr(publisher, "settings", None))
+        self._caught_up = version
         matched = []
         for run in runs(given):
             new = [document for document in run if key(document) in unseen and refusal(document) is None]

@@ -6,11 +6,12 @@ until the oldest of them is due.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pyarrow as pa
@@ -22,17 +23,18 @@ from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
-from sardonyx.store.contents import share_results
-from sardonyx.store.database import Database, has_extras, version_of
+from sardonyx.store.contents import as_notifications, share_results
+from sardonyx.store.database import Database, has_extras, may_drain, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release
 from sardonyx.subscriptions.tabular import SCHEMA
 
-__all__ = ["catch_up", "is_overtaken", "let_wait", "match_waiting"]
+__all__ = ["catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
 
 _DOCUMENTS = 1000
-"""Documents that are matched in one transaction."""
+_BYTES = 32 * 1024 * 1024
+"""Documents that are matched in one transaction, and their size."""
 _SUBSCRIPTIONS = 200
 """Subscriptions whose held notifications are logged in one transaction."""
 _KEPT = timedelta(days=1)
@@ -40,12 +42,6 @@ _KEPT = timedelta(days=1)
 _NEVER = 2**62
 _TERMS = {"version": pa.int64(), "until_version": pa.int64(), "endpoint": pa.string(), "delay_seconds": pa.float64()}
 _DELAYED = pa.schema([*SCHEMA, *_TERMS.items()])
-_OVERTAKEN = """
-SELECT 1 FROM former_subscription AS f
-WHERE f.until_version > (SELECT min(first_version) FROM waiting_document) AND EXISTS (
-    SELECT 1 FROM subscription AS s WHERE s.subscription_id = f.subscription_id AND s.delay_seconds IS NULL
-) LIMIT 1
-"""
 
 _waiting, _held, _document = tables.waiting_document.c, tables.held_notification.c, tables.document.c
 
@@ -62,6 +58,7 @@ class _Delayed(NamedTuple):
 
 _Recipient = tuple[_Delayed, str | None]
 """A subscription with its result."""
+BeforeCommit = Callable[[sa.Connection, int], None]
 
 
 def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int, delay: float | None) -> None:
@@ -78,6 +75,7 @@ def match_waiting(
     settings: BrokerSettings | None = None,
     *,
     result_copies_bytes: int | None = None,
+    before_commit: BeforeCommit | None = None,
 ) -> PublishReport:
     """Make the notifications of subscriptions whose delay is over, for all documents since their last time.
 
@@ -85,7 +83,8 @@ def match_waiting(
     those that the subscriptions would have had without a delay: of one that was changed or removed meanwhile, the
     documents before count as well. If it is interrupted, the next call goes on. `select` is called for each document in
     turn, and names the delayed subscriptions to notify. `settings` are those of the broker that matches, and
-    `result_copies_bytes` is the service's setting.
+    `result_copies_bytes` is the service's setting. `before_commit` is called in each transaction that has matched
+    documents, with its connection and the highest of their numbers.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -100,7 +99,7 @@ def match_waiting(
             due.add(Backlog.read(connection).shortest_delay or 0)
     if not due:
         return PublishReport((), (), 0)
-    matching = _Round(store, due, select, settings, result_copies_bytes)
+    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit)
     matching.match_all()
     matching.release_due()
     former = tables.former_subscription
@@ -111,10 +110,26 @@ def match_waiting(
     return PublishReport(tuple(matching.notifications), tuple(matching.letters), matching.documents)
 
 
-def is_overtaken(source: Database | sa.Connection) -> bool:
-    """Whether documents wait for a subscription that has lost its delay: `catch_up` before publishing more."""
+def is_overtaken(source: Database | sa.Connection, since: int = 0) -> bool:
+    """Whether documents wait for a subscription that lost its delay after a version: `catch_up` before publishing."""
+    oldest = sa.select(sa.func.min(_waiting.first_version)).scalar_subquery()
+    found = sa.exists().where(tables.former_subscription.c.until_version > oldest, _is_immediate_now(since))
     with source.reading() if isinstance(source, Database) else nullcontext(source) as connection:
-        return connection.exec_driver_sql(_OVERTAKEN).scalar() is not None
+        return bool(connection.scalar(sa.select(found)))
+
+
+def _is_immediate_now(since: int = 0) -> sa.Exists:
+    known, former = tables.subscription.c, tables.former_subscription.c
+    same = known.subscription_id == former.subscription_id
+    return sa.exists().where(same, known.delay_seconds.is_(None), known.version > since)
+
+
+def notify_overtaken(store: Database, settings: BrokerSettings | None) -> None:
+    """Notify only the subscriptions that have lost their delay; the documents keep waiting for the others.
+
+    In place of `catch_up`, for a publisher that does not know the `select` and the settings of delayed matching.
+    """
+    _Round(store, set(), None, settings, None, only_overtaken=True).match_all()
 
 
 def catch_up(
@@ -123,9 +138,10 @@ def catch_up(
     settings: BrokerSettings | None = None,
     *,
     result_copies_bytes: int | None = None,
+    before_commit: BeforeCommit | None = None,
 ) -> None:
     """Match all waiting documents now, and hold their notifications; otherwise as `match_waiting`."""
-    _Round(store, set(), select, settings, result_copies_bytes).match_all()
+    _Round(store, set(), select, settings, result_copies_bytes, before_commit).match_all()
 
 
 def _due_delays(connection: sa.Connection) -> set[float]:
@@ -147,15 +163,14 @@ def _is_due(connection: sa.Connection, due_at: sa.ColumnElement[datetime]) -> sa
 
 
 def _subscriptions(
-    connection: sa.Connection, since: int, settings: BrokerSettings | None
+    connection: sa.Connection, since: int, settings: BrokerSettings | None, only_overtaken: bool
 ) -> tuple[Broker, list[_Delayed]]:
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
-    asked = sa.union_all(
-        sa.select(*(known.get(name, never) for name in _DELAYED.names)).where(known.delay_seconds.is_not(None)),
-        sa.select(*(former[name] for name in _DELAYED.names)).where(former.until_version > since),
-    )
+    current = sa.select(*(known.get(name, never) for name in _DELAYED.names)).where(known.delay_seconds.is_not(None))
+    earlier = sa.select(*(former[name] for name in _DELAYED.names)).where(former.until_version > since)
+    asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
     broker, delayed = Broker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
         places = pa.array(range(len(delayed), len(delayed) + table.num_rows)).cast(pa.string())
@@ -174,16 +189,22 @@ class _Round:
         select: Select | None,
         settings: BrokerSettings | None,
         result_copies_bytes: int | None,
+        before_commit: BeforeCommit | None = None,
+        only_overtaken: bool = False,
     ) -> None:
+        self._before_commit, self._only_overtaken = before_commit, only_overtaken
         self._store, self._due, self._select, self._copies_bytes = store, due, select, result_copies_bytes
         self.notifications: list[Notification] = []
         self.letters: list[DeadLetter] = []
         self.documents = 0
         with store.reading() as connection:
-            self._numbers = connection.scalars(sa.select(_waiting.document).order_by(_waiting.document)).all()
+            sizes = sa.select(_document.number, sa.func.length(_document.payload)).join(tables.waiting_document)
+            self._parts = list(_parts(connection.execute(sizes.order_by(_waiting.document))))
             since = connection.scalar(sa.select(sa.func.min(_waiting.first_version)))
             self._broker, self._delayed = (
-                _subscriptions(connection, since or 0, settings) if self._numbers else (Broker(settings), [])
+                _subscriptions(connection, since or 0, settings, only_overtaken)
+                if self._parts
+                else (Broker(settings), [])
             )
         self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
 
@@ -196,8 +217,8 @@ class _Round:
 
     def match_all(self) -> None:
         """Match the documents in their order, some in each transaction."""
-        for start in range(0, len(self._numbers), _DOCUMENTS):
-            self._match(self._numbers[start : start + _DOCUMENTS])
+        for numbers in self._parts:
+            self._match(numbers)
 
     def release_due(self) -> None:
         """Log what is still held of the delays that are due."""
@@ -223,8 +244,9 @@ class _Round:
         )
         logged, faults = tables.notification.c, tables.dead_letter.c
         with self._store.writing() as connection:
-            own = _take(connection, numbers)
-            flush(connection)
+            own = _lock(connection, numbers) if self._only_overtaken else _take(connection, numbers)
+            if may_drain(connection, tables.notification_batch):
+                flush(connection)
             # A subscription may have been matched at once, shortly before it got its delay.
             pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
             known = {(number, name) for number, name in connection.execute(pairs)}
@@ -234,15 +256,19 @@ class _Round:
                     recipients = self._recipients(document, places, results)
                     new = [each for name, each in recipients.items() if (document.number, name) not in known]
                     found += self._rows(connection, document, new)
-            can_hold = _can_hold(connection)
+            can_hold = not self._only_overtaken and _can_hold(connection)
             due = {row["subscription_id"] for row in found if row["delay_seconds"] in self._due or not can_hold}
             self._log(connection, due, [row for row in found if row["subscription_id"] in due])
             if held := [row for row in found if row["subscription_id"] not in due]:
                 connection.execute(sa.insert(tables.held_notification), held)
+            if self._only_overtaken:
+                return
             unreadable = sa.select(faults.document).where(faults.document.in_(own), faults.subscription_id.is_(None))
             reported = set(connection.scalars(unreadable))
             letters = [each for each in self._letters(report.dead_letters(), documents, reported) if each[0] in own]
             write_letters(connection, letters)
+            if own and self._before_commit is not None:
+                self._before_commit(connection, max(own))
         self.letters += (letter for _, letter in letters)
         self.documents += len(own)
 
@@ -288,7 +314,20 @@ class _Round:
 
     def _log(self, connection: sa.Connection, names: Collection[str], later: Sequence[Mapping[str, Any]] = ()) -> None:
         rows = release(connection, names, [{name: row[name] for name in (*COLUMNS, "endpoint")} for row in later])
-        self.notifications += (Notification(**{name: row[name] for name in COLUMNS[1:]}) for row in rows)
+        self.notifications += as_notifications(connection, self._ids, [SimpleNamespace(**row) for row in rows])
+
+
+def _parts(sizes: Iterable[Sequence[Any]]) -> Iterator[list[int]]:
+    """Given numbers and sizes of documents, the numbers for each transaction."""
+    numbers, total = [], 0
+    for number, size in sizes:
+        numbers.append(number)
+        total += size
+        if len(numbers) >= _DOCUMENTS or total >= _BYTES:
+            yield numbers
+            numbers, total = [], 0
+    if numbers:
+        yield numbers
 
 
 def _can_hold(connection: sa.Connection) -> bool:
@@ -308,6 +347,12 @@ def _take(connection: sa.Connection, numbers: Sequence[int]) -> set[int]:
     free = connection.scalars(here.with_for_update(read=True, key_share=True, skip_locked=True)).all()
     taken = sa.delete(tables.waiting_document).where(_waiting.document.in_(free)).returning(_waiting.document)
     return set(connection.scalars(taken))
+
+
+def _lock(connection: sa.Connection, numbers: Sequence[int]) -> set[int]:
+    """Those of some documents that still wait; no other process takes them during this transaction."""
+    found = sa.select(_waiting.document).where(_waiting.document.in_(numbers)).order_by(_waiting.document)
+    return set(connection.scalars(found.with_for_update()))
 
 
 def _was_in_force(subscription: _Delayed, document: Any) -> bool:

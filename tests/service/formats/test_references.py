@@ -1,6 +1,8 @@
 """Updates and cancellations reach the recipients of their alert."""
 
 import random
+from datetime import timedelta
+from unittest.mock import patch
 
 import pytest
 from fastapi.testclient import TestClient
@@ -54,6 +56,19 @@ def test_messages_that_overtake_their_alert(driver: Driver, order: str) -> None:
     assert driver.received("here") == driver.received("later") == ["a", "b", "c"]
     assert driver.log("made") == [("a", "<s>Severe</s>"), ("b", "<s>Minor</s>")]
     assert driver.received("all") == list(order)
+
+
+def test_a_delayed_alert_commits_with_its_early_cancellation(driver: Driver) -> None:
+    driver.subscribe("soon", SEVERE, delayed=True)
+    driver.service.register(Subscription("daily", SEVERE, stream="cap"), delay=timedelta(days=1))
+    for payload in (cancel("c", "a"), alert("a", NEAR), alert("x", NEAR), cancel("again", "a")):
+        driver.post(payload)
+    with patch("sardonyx.store.waiting._DOCUMENTS", 1):
+        with patch("sardonyx.store.lookup.Lookup.notify", side_effect=MemoryError), pytest.raises(MemoryError):
+            driver.log("soon")
+        assert driver.service.store.notifications() == []
+        assert driver.received("soon") == ["a", "c", "x", "again"]
+    assert driver.received("daily") == ["a", "c"]  # held ones would be logged in the order of arrival
 
 
 def test_a_later_alert_with_a_cancelled_id_is_not_cancelled(driver: Driver) -> None:

@@ -11,8 +11,8 @@ from sardonyx.errors import SardonyxError
 from sardonyx.model import Document, Subscription
 from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.formats.identity import Incoming, causal_order, incoming
-from sardonyx.service.formats.references import References
-from sardonyx.store.lookup import Found, StatedId
+from sardonyx.service.formats.references import UNSTORED, References
+from sardonyx.store.lookup import Found, Lookup, StatedId
 from sardonyx.store.notifications import Row
 
 __all__ = ["DraftRecipient", "Recipients"]
@@ -55,10 +55,14 @@ class Recipients:
                 self._selected[document.stream, document.document_id] = stated
         return ids
 
-    def forward(self) -> None:
-        """Once the selected notifications are written, add the updates and cancellations that overtook their alert."""
+    def forward(self, lookup: Lookup | None = None, up_to: int = UNSTORED) -> None:
+        """Once the selected notifications are written, add the updates and cancellations that overtook their alert.
+
+        `lookup` is that of the transaction that wrote them. Documents past the number `up_to` are yet to be selected.
+        """
         selected, self._selected = self._selected, {}
-        lookup = self._references.lookup
+        self._unwritten.clear()
+        lookup = lookup or self._references.lookup
         referenced = lookup.referenced(selected.values())
         pending = [
             found
@@ -67,17 +71,17 @@ class Recipients:
             for found in lookup.by_ids(stream, [name]).values()
         ]
         if pending:
-            lookup.notify(self._missed(pending))
+            lookup.notify(self._missed(pending, lookup, up_to))
 
-    def _missed(self, pending: list[Found]) -> list[Row]:
+    def _missed(self, pending: list[Found], lookup: Lookup, up_to: int) -> list[Row]:
         """The notifications that the recipients of some documents lack of their successors, in causal order."""
         references = self._references
-        notified = cache(lambda number: set(references.lookup.recipients(number)))
+        notified = cache(lambda number: set(lookup.recipients(number)))
         documents: dict[int, Document] = {}
         rows: dict[int, list[Row]] = {}
         while pending:
             found = pending.pop()
-            for number, document in references.successors(found):
+            for number, document in (each for each in references.successors(found) if each.number <= up_to):
                 others = notified(found.number) - notified(number)
                 results = self._results(others, document)
                 if new := self._followers(others, document, results):

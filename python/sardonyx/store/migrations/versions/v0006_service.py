@@ -17,6 +17,7 @@ def upgrade() -> None:
     _add_document_aliases()
     _upgrade_sources()
     _add_notification_tables()
+    op.add_column("store", sa.Column("notification_id_rules", sa.Text))
     if op.get_bind().dialect.name == "postgresql":
         op.execute(_COPY_PRIVILEGES)
 
@@ -73,22 +74,35 @@ def _add_notification_tables() -> None:
     create("sardonyx_derived_document", ["document_id"], ["document"], *texts("document_id", "stream"), payload)
 
 
-# Roles keep working: a new table gets the privileges of the one that it extends.
-# Under row-level security a privilege is for some rows only, and is not copied.
+# Roles keep working, whoever upgrades: a new table gets the owner and the privileges of the one that it extends.
+# Under row-level security a privilege is for some rows only, and is not copied. Of the roles that can see waiting
+# documents, only those that match them need the held notifications.
 _COPY_PRIVILEGES = """
 DO $$ DECLARE
+    added record;
     granted record;
 BEGIN
-    FOR granted IN
-        SELECT t.name, a.privilege_type, coalesce(CAST(CAST(nullif(a.grantee, 0) AS regrole) AS text), 'PUBLIC') AS role
+    FOR added IN
+        SELECT t.*, c.relowner, c.relrowsecurity, c.relacl
         FROM (
             VALUES ('sardonyx_held_notification', 'waiting_document'), ('sardonyx_held_notification', 'notification'),
                 ('sardonyx_shared_result', 'notification'), ('sardonyx_derived_document', 'notification'),
                 ('sardonyx_document_alias', 'document')
-        ) AS t (name, model)
-        JOIN pg_class AS c ON c.oid = to_regclass(t.model) AND NOT c.relrowsecurity, aclexplode(c.relacl) AS a
+        ) AS t (name, model) JOIN pg_class AS c ON c.oid = to_regclass(t.model)
     LOOP
-        EXECUTE 'GRANT ' || granted.privilege_type || ' ON ' || granted.name || ' TO ' || granted.role;
+        BEGIN
+            EXECUTE 'ALTER TABLE ' || added.name || ' OWNER TO ' || CAST(added.relowner AS regrole);
+        EXCEPTION WHEN insufficient_privilege THEN
+            EXECUTE 'GRANT ALL ON ' || added.name || ' TO ' || CAST(added.relowner AS regrole);
+        END;
+        FOR granted IN
+            SELECT string_agg(privilege_type, ', ') AS privileges,
+                coalesce(CAST(CAST(nullif(grantee, 0) AS regrole) AS text), 'PUBLIC') AS role
+            FROM aclexplode(added.relacl) WHERE NOT added.relrowsecurity
+            GROUP BY grantee HAVING added.model <> 'waiting_document' OR bool_or(privilege_type = 'DELETE')
+        LOOP
+            EXECUTE 'GRANT ' || granted.privileges || ' ON ' || added.name || ' TO ' || granted.role;
+        END LOOP;
     END LOOP;
 END $$
 """
