@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 import sqlalchemy as sa
-from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import engines, tables
@@ -20,21 +20,16 @@ _ENCODING = re.compile(
 )
 
 # Making a statement takes longer than running it.
-_INSERT_DOCUMENT = {
-    name: insert(tables.document)
-    .on_conflict_do_nothing(index_elements=["stream", "document_id"])
-    .returning(tables.document.c.number, tables.document.c.document_id)
-    for name, insert in (("sqlite", sqlite.insert), ("postgresql", postgresql.insert))
-}
 _STORED = sa.select(tables.document.c.document_id).where(
     tables.document.c.stream == sa.bindparam("stream"),
     tables.document.c.document_id.in_(sa.bindparam("ids", expanding=True)),
 )
-_INSERT_ONE = {
-    name: f"INSERT INTO document (document_id, stream, timestamp, payload) VALUES ({mark}, {mark}, {mark}, {mark}) "
-    "ON CONFLICT (stream, document_id) DO NOTHING RETURNING number, document_id"
-    for name, mark in (("sqlite", "?"), ("postgresql", "%s"))
-}
+_INSERT = (
+    "INSERT INTO document (document_id, stream, timestamp, payload) VALUES {} "
+    "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
+)
+_ROW = {"sqlite": "(?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s)"}
+_INSERT_ROWS = 1000
 
 _DECLARATION = 200
 """Characters in which an XML declaration ends."""
@@ -105,7 +100,7 @@ def write_documents(
     if not documents:
         return {}, {}, []
     table = tables.document
-    rows = [
+    rows: list[dict[str, Any]] = [
         {
             "document_id": document.document_id,
             "stream": document.stream or "",
@@ -117,20 +112,22 @@ def write_documents(
     if any(len(document.payload or b"") > _LARGE_BYTES for document in documents):
         connection.info["has_large_parameters"] = True  # for `Database.writing`
     dialect = connection.dialect
-    if len(rows) == 1:
-        values = rows[0]
-        if values["timestamp"] is not None and (convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect)):
-            values = {**values, "timestamp": convert(documents[0].timestamp)}
-        written = engines.execute(connection, _INSERT_ONE[dialect.name], *values.values()).fetchall()
-    else:
-        written = connection.execute(_INSERT_DOCUMENT[dialect.name], rows)
-    numbers = {name: number for number, name in written}
+    for row in rows:
+        if row["timestamp"] is not None and (convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect)):
+            row["timestamp"] = convert(row["timestamp"])
+    numbers: dict[str, int] = {}
+    for start in range(0, len(rows), _INSERT_ROWS):
+        some = rows[start : start + _INSERT_ROWS]
+        statement = _INSERT.format(", ".join(len(some) * [_ROW[dialect.name]]))
+        values = [value for row in some for value in row.values()]
+        numbers.update(engines.execute(connection, statement, *values).fetchall())
     repeated, differing = {}, []
     for row in rows:
         if row["document_id"] not in numbers:
             same = (table.c.stream == row["stream"]) & (table.c.document_id == row["document_id"])
             name = str(row["document_id"])
-            if number := connection.scalar(sa.select(table.c.number).where(same, table.c.payload == row["payload"])):
+            asked = sa.select(table.c.number).where(same, table.c.payload == sa.bindparam("payload"))
+            if number := connection.scalar(asked, {"payload": row["payload"]}):
                 repeated[name] = number
             else:
                 message = f"the store has another document {name!r} in this stream; this one was not stored"
@@ -172,8 +169,13 @@ def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter
         **_letter_row(letter),
         "document_id": None if refusal(document) else document.document_id,
         "stream": None if refusal(document) else document.stream or "",
-        "payload": payload,
     }
+    if len(payload or b"") > _LARGE_BYTES:
+        connection.info["has_large_parameters"] = True
     same = sa.select(table.c.number).where(*(table.c[name].is_not_distinct_from(value) for name, value in row.items()))
-    known = connection.scalar(same.limit(1)) if row["document_id"] is not None else None
-    return known or int(connection.execute(sa.insert(table).values(row).returning(table.c.number)).scalar_one())
+    # Each statement that binds the payload copies it, and SQLAlchemy's cache would keep a value that is part of one.
+    if row["document_id"] is not None and connection.scalar(same.limit(1)):
+        same = same.where(table.c.payload.is_not_distinct_from(sa.bindparam("payload")))
+        if known := connection.scalar(same.limit(1), {"payload": payload}):
+            return int(known)
+    return int(connection.execute(sa.insert(table).returning(table.c.number), row | {"payload": payload}).scalar_one())

@@ -49,6 +49,8 @@ class PublishPolicy:
     """Called once for each new document. Ids that it adds get a notification without a result."""
     result_copies_bytes: int | None = None
     """Past this size of their copies, the equal results of a document are stored once."""
+    document_bytes: int | None = None
+    """A larger document is refused before it is written, which would take several copies of it."""
 
 
 @contextmanager
@@ -70,7 +72,7 @@ class Transaction:
     def publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
         """Publish documents with distinct ids (see `documents.runs`); `match` gets those that are new."""
         connection = self.connection
-        refused = {each.document_id: letter for each in run if (letter := refusal(each)) is not None}
+        refused = {each.document_id: letter for each in run if (letter := self._refusal(each)) is not None}
         storable = [each for each in run if each.document_id not in refused]
         numbers, duplicates, conflicts = write_documents(connection, storable)
         refused.update((str(letter.document_id), letter) for letter in conflicts)
@@ -98,6 +100,13 @@ class Transaction:
             return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
 
         return list(map(answer, run))
+
+    def _refusal(self, document: Document) -> DeadLetter | None:
+        size, limit = len(document.payload or b""), self.policy.document_bytes
+        if limit is None or size <= limit:
+            return refusal(document)
+        message = f"bytes of a document: {size} given, the setting document_bytes allows {limit}"
+        return DeadLetter("limit", message, document_id=document.document_id)
 
     def _withdraw_unreadable(self, numbers: dict[str, int], matches: Matches) -> dict[str, DeadLetter]:
         """Take malformed documents out of the table and of `numbers`; finding them first would parse all twice."""
