@@ -32,13 +32,13 @@ def test_alerts_of_a_feed_are_in_the_browser_after_one_command(
         browser.find("button[title=\"Add cap:severity = 'Severe'\"]").click()
         browser.wait_for("This document matches")
         assert browser.find("#query").get_property("value") == "//cap:info[cap:severity = 'Severe']"
-        browser.wait_for("1 of the last 5 documents would have matched")
+        browser.wait_for("2 of the last 5 documents would have matched")  # the storm and its cancellation
         picture("alerts-try")
 
         browser.find("#subscription_id").send_keys("severe weather")
         browser.find("button[value='save']").click()
         browser.wait_for("severe weather", "h1")
-        browser.wait_for("1 of the last 5 documents match it")
+        browser.wait_for("2 of the last 5 documents match it")
 
         # The next storm is for us.
         browser.find("nav a[href='/live']").click()
