@@ -119,3 +119,7 @@ def test_bad_values_are_client_errors(tmp_path: Path, request: pytest.FixtureReq
         refused = client.post("/v1/keys", json={"name": "a\0", "scopes": ["read"]})
         assert refused.json()["detail"] == "name has the character U+0000, which cannot be stored"
         assert client.get(f"/documents/{20 * '9'}").status_code == 422
+        area = {"type": "Feature", "properties": {"name": "a\0"}, "geometry": {"type": "Point", "coordinates": [1, 2]}}
+        assert client.put("/v1/subscriptions/padded", json={"query": "/a", "area": area}).status_code == 201
+        assert client.get("/v1/subscriptions/padded").json()["area"] == area
+        assert client.post("/v1/explain", json={"draft": {"query": "/a"}, "payload": "<a>\0</a>"}).json()["column"] == 4

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -47,7 +47,8 @@ CASES: dict[str, tuple[str, dict[str, str], list[bytes], int, str]] = {
     "lines": (POST, LINES, 100 * [50_000 * b'{"payload": "<a/>"}\n'], 413, "request_documents"),
     "arrays in a line": (POST, LINES, [b'{"payload": [', *100 * [ARRAYS], b"[]]}"], 422, "invalid_line"),
     "envelope": (POST_ALERT, {}, ENVELOPE, 413, "request_documents"),
-    "long line": (POST, LINES, ['{"payload": "\U0001f600'.encode(), *120 * [MIB], b'"}'], 413, "document_bytes"),
+    "long line": (POST, LINES, ['{"payload": "\U0001f600'.encode(), *120 * [MIB], b'"}'], 200, "document_bytes"),
+    "posted document": (POST_ALERT, {}, [b"<a>", *127 * [MIB], b"</a>"], 422, "document_bytes"),
     "depth": (PUT, {}, [100_000 * b"<a>"], 422, "depth"),
     "nodes": (POST_ALERT, {}, [b"<a>", *40 * [2**18 * b"<b/>"], b"</a>"], 422, "nodes"),
     "JSON": ("POST /v1/explain", JSON | GZIP, BOMB, 413, "body_bytes"),
@@ -118,6 +119,21 @@ def test_many_at_once(capped: Process, names: list[str]) -> None:
     assert [
         (status, body) for case, (status, body) in zip(cases, responses, strict=True) if status not in (case[3], 429)
     ] == []
+
+
+def test_many_readers_of_a_large_document(capped: Process) -> None:
+    chunks = [b"<a>", *50 * [MIB, b"<b/>"], b"</a>"]
+    number = send(capped, POST, {}, chunks)[1]["number"]
+    question = json.dumps({"draft": {"query": "/a"}, "document": number}).encode()
+    with ExitStack() as stack, ThreadPoolExecutor(12) as pool:
+        slow = [http.client.HTTPConnection(capped.url.removeprefix("http://"), timeout=300) for _ in range(20)]
+        for connection in slow:
+            stack.callback(connection.close)
+            connection.request("GET", f"/v1/documents/{number}", headers=capped.headers)
+        unread = [stack.enter_context(connection.getresponse()) for connection in slow]
+        assert all(pool.map(lambda _: send(capped, "POST /v1/explain", JSON, [question])[1]["matched"], range(12)))
+        assert {response.status for response in unread} == {200}
+        assert unread[0].read() == b"".join(chunks)
 
 
 @pytest.mark.soak

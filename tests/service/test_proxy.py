@@ -72,3 +72,14 @@ def test_only_trusted_proxies_set_the_scheme(tmp_path: Path, proxies: list[str] 
 def test_bad_public_urls(url: str) -> None:
     with pytest.raises(SettingsError, match="public_url"):
         ServiceSettings(public_url=url)
+
+
+def test_scopes_hold_below_an_asgi_root_path(tmp_path: Path) -> None:
+    service = make(tmp_path)
+    with client_of(service, root_path="/xml", base_url="http://backend/xml") as client:
+        client.headers["Authorization"] = f"Bearer {service.keys.make('client', ['read', 'publish'])}"
+        assert client.get("/v1/keys").status_code == 403
+        assert client.put("/v1/streams/s/documents/1", content="<a/>").status_code == 200
+        del client.headers["Authorization"]
+        assert client.get("/healthz").status_code == 200
+        assert client.get("/", headers={"Accept": "text/html"}).headers["WWW-Authenticate"] == "Bearer"

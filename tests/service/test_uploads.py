@@ -114,3 +114,12 @@ def test_too_many_documents(tmp_path: Path) -> None:
             lines = len(names) * '{"payload": "<a/>"}\n\n'
             for body, headers in ((lines, LINES), (zipped(dict.fromkeys(names, b"<a/>")), {}), (envelope(*names), {})):
                 assert client.post(ALERTS, content=body, headers=headers).status_code == status
+
+
+def test_an_oversized_line_is_a_dead_letter_and_the_others_are_published(tmp_path: Path) -> None:
+    large = f"<a>{9 * 2**20 * 'x'}</a>"
+    with client_of(make(tmp_path, broker={"limits": {"document_bytes": 9 * 2**20}})) as client:
+        body = "\n".join(json.dumps({"payload": each}) for each in ("<a/>", large, "<b/>"))
+        results = client.post(PLAIN, content=body, headers=LINES).json()
+        assert [each.get("status") for each in results] == [None, 422, None]
+        assert client.get(f"/dead-letters/{results[1]['dead_letter']}/payload").text == large

@@ -6,6 +6,7 @@ import codecs
 import re
 from contextlib import suppress
 from email.message import Message
+from functools import lru_cache
 
 __all__ = ["apply_charset", "codec_of", "header_codec", "own_codec", "to_utf8"]
 
@@ -49,6 +50,7 @@ def codec_of(label: str) -> str | None:
     return None if name in _NOT_CHARSETS else _SUPERSETS.get(name, name)
 
 
+@lru_cache(maxsize=64)
 def header_codec(content_type: str | None) -> str | None:
     """The codec for the `charset` parameter of a `Content-Type`; None if it is absent or unknown."""
     if not content_type or "charset" not in content_type.lower():

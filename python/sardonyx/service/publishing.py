@@ -53,7 +53,7 @@ class Publisher:
         store: Store,
         population: LiveSubscriptions,
         joins: JoinMemory,
-        on_news: Callable[[], None],
+        on_commit: Callable[[Sequence[Published]], None],
         observe: Callable[[float], None],
         catch_up: Callable[[], None],
         result_copies_bytes: int | None,
@@ -65,7 +65,7 @@ class Publisher:
         self._copies_bytes = result_copies_bytes
         self._population = population
         self._joins = joins
-        self._on_news = on_news
+        self._on_commit = on_commit
         self._observe = observe
         self._thread = ThreadPoolExecutor(1, "sardonyx-publishing")
         self._waiting: deque[_Request] = deque()
@@ -120,7 +120,7 @@ class Publisher:
 
     async def _answer(self, group: list[_Request], may_retry: bool = True) -> None:
         try:
-            published = iter(await asyncio.wrap_future(self._thread.submit(self._write, group)))
+            committed = await asyncio.wrap_future(self._thread.submit(self._write, group))
         except Exception as error:  # noqa: BLE001  whoever asked gets it
             for request in group:
                 # One request must not fail the others. After a lost connection, what was committed is a duplicate.
@@ -129,7 +129,8 @@ class Publisher:
                 elif not request.answer.done():
                     request.answer.set_exception(error)
             return
-        self._on_news()
+        self._on_commit(committed)
+        published = iter(committed)
         for request in group:
             own = [next(published) for _ in request.documents]
             if not request.answer.done():
@@ -148,7 +149,11 @@ class Publisher:
 
         index = self._population.index
         policy = PublishPolicy(
-            quarantines=True, answers_duplicates=True, select=select, result_copies_bytes=self._copies_bytes
+            quarantines=True,
+            answers_duplicates=True,
+            select=select,
+            result_copies_bytes=self._copies_bytes,
+            document_bytes=population.broker.settings.limits.document_bytes,
         )
         version = index.version
         if version != self._caught_up and is_overtaken(self._store):

@@ -119,7 +119,7 @@ class Service(Queries):
             self.store,
             self.population,
             self.joins,
-            self.log.look,
+            self._committed,
             self.metrics.publishing.observe,
             lambda: self._delayed(catch_up),
             self._copies_bytes,
@@ -201,10 +201,12 @@ class Service(Queries):
             await asyncio.to_thread(self._check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
-        published = await self._publisher.publish(self._dated(documents) if self.joins.is_used else documents)
+        return await self._publisher.publish(self._dated(documents) if self.joins.is_used else documents)
+
+    def _committed(self, published: Sequence[Published]) -> None:
+        self.log.look()
         self.metrics.published(published)
         self.intake.count(published)
-        return published
 
     def _dated(self, documents: Sequence[Document]) -> list[Document]:
         """Documents with the time of their arrival, if they say none: after a restart joins need it again."""
@@ -451,7 +453,7 @@ class Service(Queries):
         known = await asyncio.to_thread(self.document_number, NOTICES, name)
         if known is None:
             notice = Document(name, payload, NOTICES)
-            self.metrics.published(await self._publisher.publish([notice], {name: subscription_ids}))
+            await self._publisher.publish([notice], {name: subscription_ids})
 
 
 def _error(letter: DeadLetter) -> SardonyxError:

@@ -132,6 +132,12 @@ class Queries:
             row = connection.execute(asked).one_or_none()
         return None if row is None else _as_document(row)
 
+    def document_size(self, *numbers: int | None) -> int:
+        """The size of the largest of some documents, without loading it; 0 if none is stored."""
+        asked = sa.select(sa.func.max(sa.func.length(_document.payload))).where(_document.number.in_(numbers))
+        with self.store.reading() as connection:
+            return int(connection.scalar(asked) or 0)
+
     def document_number(self, stream: str | None, document_id: str) -> int | None:
         """The number of the document that has this id in a stream."""
         asked = sa.select(_document.number).where(
@@ -261,6 +267,12 @@ class Queries:
             asked = asked.where(_letter.number < before)
         with self.store.reading() as connection:
             return [_as_letter(row) for row in connection.execute(asked)]
+
+    def dead_letter_size(self, number: int) -> int:
+        """The size of a refused document, without loading it; 0 if none is stored."""
+        asked = sa.select(sa.func.length(_letter.payload)).where(_letter.number == number)
+        with self.store.reading() as connection:
+            return int(connection.scalar(asked) or 0)
 
     def dead_letter_payload(self, number: int) -> tuple[str, str | None, bytes] | None:
         """Id, stream and bytes of a document that was refused."""

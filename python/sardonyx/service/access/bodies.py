@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 import zlib
 from typing import NamedTuple
 
@@ -12,8 +13,12 @@ from starlette.types import Message, Receive
 from sardonyx.inputs.charsets import codec_of
 from sardonyx.service.problems import Problem
 
-__all__ = ["Body", "BodyLimit", "MemoryBudget", "Reservation"]
+__all__ = ["HUGE_BYTES", "LARGE_BYTES", "Body", "BodyLimit", "MemoryBudget", "Reservation"]
 
+LARGE_BYTES = 1024 * 1024
+"""A tree takes up to 12 times the size of its text, so larger documents are handled one at a time."""
+HUGE_BYTES = 8 * 1024 * 1024
+"""After a larger one, freed memory is returned to the system."""
 _SILENT_SECONDS = 20.0
 _WHOLE_SECONDS = 600.0
 _CHUNK_BYTES = 256 * 1024
@@ -82,7 +87,7 @@ class Body:
         self._memory = memory
         self.received = self._decoded = 0
         self._is_received = self._is_complete = False
-        self._deadline = asyncio.get_running_loop().time() + _WHOLE_SECONDS
+        self._deadline = time.monotonic() + _WHOLE_SECONDS
         self._inflater = _Inflater() if content_encoding and _is_compressed(content_encoding) else None
 
     async def receive(self) -> Message:
@@ -109,7 +114,7 @@ class Body:
 
     async def _next_message(self) -> Message:
         try:
-            async with asyncio.timeout_at(min(self._deadline, asyncio.get_running_loop().time() + _SILENT_SECONDS)):
+            async with asyncio.timeout(min(self._deadline - time.monotonic(), _SILENT_SECONDS)):
                 return await self._receive()
         except TimeoutError:
             raise Problem(408, "too_slow", "the rest of the request did not come", {"Connection": "close"}) from None

@@ -60,38 +60,43 @@ class Gate:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        headers = Headers(scope=scope)
+        # Decoded once: each look-up in `Headers` is a scan.
+        headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in reversed(scope["headers"])}
         memory = Reservation(self._budget)
+        scope.setdefault("state", {}).update(memory=memory, content_type=headers.get("content-type"))
+        routed = scope
+        if (root := scope.get("root_path")) and scope["path"].startswith(f"{root}/"):
+            routed = {**scope, "path": scope["path"].removeprefix(root)}  # as the routes of a mounted app see it
         try:
-            self._check_key(scope, headers)
-            check_url(scope)
-            receive = await self._limited(scope, headers, receive, memory)
+            self._check_key(routed, headers)
+            check_url(routed)
+            receive = await self._limited(routed, headers, receive, memory)
         except (HTTPException, ClientDisconnect) as error:
             response = problem_of(error).response()
             if response.status_code == 401 and "text/html" in headers.get("accept", ""):
-                response = HTMLResponse(self._sign_in, 401)
+                response = HTMLResponse(self._sign_in, 401, {"WWW-Authenticate": "Bearer"})
             await response(scope, receive, send)
         else:
             await self._app(scope, receive, send)
         finally:
             memory.release()
 
-    async def _limited(self, scope: Scope, headers: Headers, receive: Receive, memory: Reservation) -> Receive:
+    async def _limited(self, scope: Scope, headers: dict[str, str], receive: Receive, memory: Reservation) -> Receive:
         """The body as routes get it. Those that unpack it find `body_limit` and `memory` in `request.state`."""
         limit = self._limit(scope["method"], scope["path"])
-        scope.setdefault("state", {}).update(body_limit=limit, memory=memory)
+        scope["state"]["body_limit"] = limit
         length = headers.get("content-length", "0")
         if length.isdecimal():
             limit.check(int(length))
         # A route that needs no key reads no body: anonymous clients cannot fill the budget.
         if "key" not in scope["state"] or (length == "0" and "transfer-encoding" not in headers):
             return receive
-        body = Body(receive, ",".join(headers.getlist("content-encoding")), limit, memory)
-        scope["state"]["body"] = body
+        coding = ",".join(Headers(scope=scope).getlist("content-encoding")) if "content-encoding" in headers else ""
+        body = scope["state"]["body"] = Body(receive, coding, limit, memory)
         has_fields = limit is self._fields and scope["method"] != "GET"
         return await checked_body(scope, body.receive) if has_fields else body.receive
 
-    def _check_key(self, scope: Scope, headers: Headers) -> None:
+    def _check_key(self, scope: Scope, headers: dict[str, str]) -> None:
         method, path = scope["method"], scope["path"]
         wanted = needed(method, path)
         if wanted is None:
@@ -116,7 +121,7 @@ class Gate:
         if key.subscription_id is not None and not _is_feed(scope, key.subscription_id):
             raise Problem(403, "scope", f"the key reads the feed of {key.subscription_id!r}, and nothing else")
         # Open streams call `is_authorized` to notice that their key was revoked or has expired.
-        scope.setdefault("state", {}).update(key=key, is_authorized=lambda: self._service.keys.find(secret) is not None)
+        scope["state"].update(key=key, is_authorized=lambda: self._service.keys.find(secret) is not None)
 
     def _limit(self, method: str, path: str) -> BodyLimit:
         if path.startswith("/v1/streams/"):
@@ -130,7 +135,7 @@ def _is_feed(scope: Scope, subscription_id: str) -> bool:
     return scope["path"] == "/v1/feed.atom" and asked == [subscription_id]
 
 
-def _is_own_page(headers: Headers) -> bool:
+def _is_own_page(headers: dict[str, str]) -> bool:
     """Whether a browser sent a request from a page of this service."""
     site = headers.get("sec-fetch-site")
     if site is not None:

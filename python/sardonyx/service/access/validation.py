@@ -19,6 +19,9 @@ _JSON_DEPTH = 64
 _INLINE_BYTES = 16 * 1024
 """Larger JSON is checked off the event loop."""
 _UNSTORABLE = re.compile("[\0\ud800-\udfff]")
+_SURROGATE = re.compile("[\ud800-\udfff]")
+_MAY_HAVE_NUL = ("area", "payload")
+"""GeoJSON is stored escaped, and shapefiles pad their properties with NUL. In XML the parser reports its place."""
 _WITH_SUBSCRIPTION = ("/v1/subscriptions/", "/subscriptions/", "/feed-address/", "/remove-subscription/")
 
 
@@ -77,19 +80,19 @@ def _check_json(body: bytes) -> None:
     _check(value, "the body")
 
 
-def _check(value: Any, field: str, depth: int = 0) -> None:
+def _check(value: Any, field: str, depth: int = 0, refused: re.Pattern[str] = _UNSTORABLE) -> None:
     if depth > _JSON_DEPTH:
         raise _too_deep()
-    if isinstance(value, str) and (found := _UNSTORABLE.search(value)):
+    if isinstance(value, str) and (found := refused.search(value)):
         name = ascii(field[:100])[1:-1]
         raise Problem(422, "invalid_field", f"{name} has the character U+{ord(found[0]):04X}, which cannot be stored")
     if isinstance(value, list):
         for item in value:
-            _check(item, field, depth + 1)
+            _check(item, field, depth + 1, refused)
     elif isinstance(value, dict):
         for name, item in value.items():
-            _check(name, field)
-            _check(item, name, depth + 1)
+            _check(name, field, depth, refused)
+            _check(item, name, depth + 1, _SURROGATE if not depth and name in _MAY_HAVE_NUL else refused)
 
 
 def _too_deep() -> Problem:

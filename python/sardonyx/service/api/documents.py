@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, Any
 
@@ -9,6 +10,7 @@ from fastapi import APIRouter, Path, Query, Request, Response
 from pydantic_core import to_json
 
 from sardonyx.model import is_unicode
+from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.delivery.log import as_fields
@@ -52,7 +54,7 @@ def fields_of(published: Published) -> dict[str, Any]:
 
 async def publish_upload(service: Service, upload: Upload) -> Response:
     """Publish the documents of a request in one transaction. Raises `Problem`."""
-    if (plain := await upload.plain_document()) is not None:
+    if (plain := await upload.start()) is not None:
         return Response(to_json(fields_of(await service.publish(plain))), media_type="application/json")
     async with upload.read():
         documents = [document for item in upload.items for document in item]
@@ -138,6 +140,7 @@ def router(service: Service) -> APIRouter:
 
     @routes.get(
         "/documents/{number}",
+        dependencies=turn_by_number(service.document_size),
         response_class=Response,
         responses={**documented(404), 200: {"description": "The document", "content": xml}},
     )
@@ -146,16 +149,21 @@ def router(service: Service) -> APIRouter:
         found = service.document(number)
         if found is None:
             raise Problem(404, "unknown_document", f"there is no document of number {number}")
-        return Response(found.payload, media_type="application/xml", headers=_UNSAFE)
+        return download(found.payload or b"", "application/xml", _UNSAFE, service.settings.data)
 
-    @routes.get("/documents/{number}/story", response_model=StoryState, responses=documented(404))
+    @routes.get(
+        "/documents/{number}/story",
+        dependencies=turn_by_number(service.document_size),
+        response_model=StoryState,
+        responses=documented(404),
+    )
     def story(number: Number) -> Any:
         """What happened to a document, from its arrival to its delivery."""
         found = service.story(number)
         if found is None:
             raise Problem(404, "unknown_document", f"there is no document of number {number}")
         return {
-            "document": found.document,
+            "document": replace(found.document, payload=None),
             "notifications": [as_fields(each) for each in found.notifications],
             "attempts": found.attempts,
             "delivered_up_to": found.delivered_up_to,
@@ -173,6 +181,7 @@ def router(service: Service) -> APIRouter:
 
     @routes.post(
         "/dead-letters/{number}",
+        dependencies=turn_by_number(service.dead_letter_size),
         response_model=PublishedState,
         response_model_exclude_unset=True,
         responses=documented(404, 409, 429, 507),

@@ -8,10 +8,12 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from typing import Annotated, Any, NamedTuple
 
 from fastapi import APIRouter, Header, Query, Request, Response
+from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import StreamingResponse
 from pydantic_core import to_json
 from starlette.types import Receive, Scope, Send
 
+from sardonyx.service.access.stored import turn
 from sardonyx.service.api.models import NotificationState, Number
 from sardonyx.service.delivery import atom as feed
 from sardonyx.service.delivery.log import Entry
@@ -95,7 +97,7 @@ def router(service: Service) -> APIRouter:
             304: {"description": "Nothing is new"},
         },
     )
-    def atom(
+    async def atom(
         request: Request,
         subscription_id: Annotated[str, Query(description="The subscription.")],
         key: Annotated[  # noqa: ARG001  the gate has read it
@@ -104,14 +106,17 @@ def router(service: Service) -> APIRouter:
         if_none_match: Annotated[list[str] | None, Header()] = None,
     ) -> Response:
         """The newest 50 notifications of a subscription, for any feed reader."""
-        if service.subscription(subscription_id) is None:
+        if await run_in_threadpool(service.subscription, subscription_id) is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
-        found = service.notifications(subscription_id=subscription_id, limit=50, newest=True)
+        found = await run_in_threadpool(service.notifications, subscription_id=subscription_id, limit=50, newest=True)
         tag = f'"{found[0].number if found else 0}"'
         # Weak comparison (RFC 9110, section 13.1.2): proxies that compress add "W/".
         if {tag, "*"} & {each.strip().removeprefix("W/") for each in ",".join(if_none_match or ()).split(",")}:
             return Response(status_code=304, headers={"ETag": tag})
-        body = feed.atom(service, subscription_id, found, str(request.base_url).rstrip("/"))
+        async with turn(request, service.document_size, *(each.document for each in found)):
+            body = await run_in_threadpool(
+                feed.atom, service, subscription_id, found, str(request.base_url).rstrip("/")
+            )
         return Response(body, media_type="application/atom+xml", headers={"ETag": tag})
 
     return routes

@@ -6,10 +6,12 @@ import json
 from dataclasses import asdict
 from typing import Any
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
+from fastapi.concurrency import run_in_threadpool
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
+from sardonyx.service.access.stored import turn
 from sardonyx.service.api.models import BacktestState, ExplanationState, Question, Test
 from sardonyx.service.problems import documented
 from sardonyx.service.service import Service
@@ -22,14 +24,17 @@ def router(service: Service) -> APIRouter:
     routes = APIRouter(prefix="/v1", tags=["trials"])
 
     @routes.post("/explain", response_model=ExplanationState, responses=documented(404))
-    def explain(question: Question) -> Any:
+    async def explain(request: Request, question: Question) -> Any:
         """Why a document does or does not satisfy a subscription, part by part. Nothing changes."""
         if (question.document is None) == (question.payload is None):
             raise InvalidFieldError("give either `document` or `payload`")
         document: Document | int = question.document or 0
         if question.payload is not None:
             document = Document("document", question.payload, question.stream)
-        said = service.explain(question.asked(), document, area=_text(question.area))
+        async with turn(request, service.document_size, question.document):
+            said = await run_in_threadpool(
+                lambda: service.explain(question.asked(), document, area=_text(question.area))
+            )
         return {
             "matched": said.matched,
             "query": said.query,

@@ -9,16 +9,16 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
-from io import BytesIO
 from tempfile import SpooledTemporaryFile
 
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 
 from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.charsets import apply_charset
 from sardonyx.inputs.containers import HEAD_BYTES, container_format
 from sardonyx.inputs.documents import FileReader
 from sardonyx.model import Document
+from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
 from sardonyx.service.api import lines
 from sardonyx.service.formats.identity import Incoming
@@ -31,9 +31,6 @@ from sardonyx.system.memory import release_memory
 
 __all__ = ["Upload"]
 
-_LARGE_BYTES = 1024 * 1024
-"""A tree takes up to 12 times the size of its text, so larger bodies are parsed and published one at a time."""
-_HUGE_BYTES = 8 * 1024 * 1024
 _DOCUMENT_OVERHEAD_BYTES = 2048
 _LOWERED_BY = {"unpacked_bytes": "broker.limits.document_bytes", "archive_members": "limits.request_documents"}
 
@@ -51,54 +48,47 @@ class Upload:
         self._document_id = document_id
         self._timestamp = timestamp
         self.is_lines = document_id is None and media_type(request) in lines.MEDIA_TYPES
+        self._start, self._has_more = b"", True
         self._unpacked_bytes = 0
         self.items: list[list[Document]] = []
         """The documents of the body, or of each line or archive member. Only an envelope has several."""
         self.members: list[str] = []
         """The path of each item in its archive."""
 
-    async def plain_document(self) -> Document | None:
-        """The document of a small PUT with nothing to unpack; else None, and `read` applies. This is the fast path."""
-        headers = self._request.headers
-        length = headers.get("content-length", "")
-        if (
-            not (self._document_id and length.isdecimal())
-            or int(length) > _LARGE_BYTES
-            or "content-encoding" in headers
-        ):
+    async def start(self) -> Document | None:
+        """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
+        body = bytearray()
+        while self._has_more and len(body) <= LARGE_BYTES:
+            body += await self._receive()
+        self._start = start = bytes(body)
+        if not self._document_id or _may_be_large(start) or self._service.intake.may_be_envelope(self._stream, start):
             return None
-        body = await self._request.body()
-        if container_format(body[:HEAD_BYTES]) or self._service.intake.may_be_envelope(self._stream, body):
-            return None
-        return self._decoded(body)
+        return self._decoded(start)
+
+    async def _receive(self) -> bytes:
+        """The next chunk, without the cost of `Request.stream`'s asynchronous generator."""
+        message = await self._request.receive()
+        if message["type"] != "http.request":
+            raise ClientDisconnect
+        self._has_more = message.get("more_body", False)
+        chunk: bytes = message.get("body", b"")
+        return chunk
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
-        """Receive the body and fill `items`, to be published inside the context.
+        """Receive the rest of the body and fill `items`, to be published inside the context.
 
         Raises `Problem` if the body exceeds a limit or cannot be unpacked.
         """
-        chunks = self._request.stream()
-        with BytesIO() as buffer:
-            async for chunk in chunks:
-                buffer.write(chunk)
-                if buffer.tell() > _LARGE_BYTES:
-                    break
-            body = buffer.getvalue()
-        if len(body) > _LARGE_BYTES or container_format(body[:HEAD_BYTES]) is not None:
-            async with self._read_large(body, chunks):
-                yield
+        if not _may_be_large(self._start):
+            await asyncio.to_thread(self._split, self._start)
+            yield
             return
-        await asyncio.to_thread(self._split, body)
-        yield
-
-    @asynccontextmanager
-    async def _read_large(self, start: bytes, rest: AsyncIterator[bytes]) -> AsyncIterator[None]:
-        """The body waits for its turn in the data folder: the system's temporary folder may be in memory."""
-        with SpooledTemporaryFile(2 * _LARGE_BYTES, dir=str(self._service.settings.data)) as file:
-            size = file.write(start)
-            async for chunk in rest:
-                size += await asyncio.to_thread(file.write, chunk)
+        # The body waits for its turn in the data folder: the system's temporary folder may be in memory.
+        with SpooledTemporaryFile(2 * LARGE_BYTES, dir=str(self._service.settings.data)) as file:
+            size, self._start = file.write(self._start), b""
+            while self._has_more:
+                size += await asyncio.to_thread(file.write, await self._receive())
             file.seek(0)
             async with self._request.state.memory.budget.large_request:
                 try:
@@ -114,7 +104,7 @@ class Upload:
                 await self._release(size)
 
     async def _release(self, size: int) -> None:
-        if size + self._unpacked_bytes > _HUGE_BYTES:
+        if size + self._unpacked_bytes > HUGE_BYTES:
             await asyncio.to_thread(release_memory)
 
     def _split(self, body: bytes) -> None:
@@ -142,7 +132,7 @@ class Upload:
         limits = settings.broker.limits
         changes = {
             # With room for what is not kept: tar headers, padding, and members that are not XML.
-            "unpacked_bytes": min(limits.unpacked_bytes, 4 * size + _LARGE_BYTES),
+            "unpacked_bytes": min(limits.unpacked_bytes, 4 * size + LARGE_BYTES),
             "archive_members": min(limits.archive_members, settings.limits.request_documents),
             "document_bytes": size if self.is_lines else limits.document_bytes,
         }
@@ -179,16 +169,13 @@ class Upload:
 
     def _decoded(self, payload: bytes) -> Document:
         if len(payload) <= self._service.settings.broker.limits.document_bytes:
-            payload = apply_charset(payload, self._request.headers.get("content-type"), trust_document=True)
+            payload = apply_charset(payload, self._request.scope["state"]["content_type"], trust_document=True)
         return Document(self._document_id or "", payload, self._stream, self._timestamp)
 
     def _contents(self, document: Document) -> list[Document]:
         """The documents in an envelope, or the document itself. An id from the publisher outranks those they state."""
         intake, given, payload = self._service.intake, document.document_id, document.payload or b""
         limit = self._service.settings.broker.limits.document_bytes
-        if len(payload) > max(limit, _HUGE_BYTES):  # too large to keep as a dead letter
-            detail = f"a document has more than {limit:,} bytes; raise broker.limits.document_bytes"
-            raise Problem(413, "too_large", detail)
         name = given or _hash(payload)
         whole = [document if given else replace(document, document_id=name)]
         is_envelope = intake.may_be_envelope(self._stream, payload)
@@ -226,6 +213,10 @@ class Upload:
         self._unpacked_bytes += size
         self._request.state.body_limit.check(self._unpacked_bytes)
         self._request.state.memory.add(size)
+
+
+def _may_be_large(start: bytes) -> bool:
+    return len(start) > LARGE_BYTES or container_format(start[:HEAD_BYTES]) is not None
 
 
 def _hash(payload: bytes | str) -> str:

@@ -11,6 +11,7 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import DeadLetter, Document
+from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
 from sardonyx.service.delivery import endpoints
@@ -171,17 +172,17 @@ def _add_dead_letters(routes: APIRouter, service: Service, pages: Pages) -> None
             refused=refused,
         )
 
-    @routes.get("/dead-letters/{number}")
+    @routes.get("/dead-letters/{number}", dependencies=turn_by_number(service.dead_letter_size))
     def look(request: Request, number: int) -> Response:
         return one(request, number)
 
-    @routes.get("/dead-letters/{number}/payload")
+    @routes.get("/dead-letters/{number}/payload", dependencies=turn_by_number(service.dead_letter_size))
     def payload(number: int) -> Response:
         known = service.dead_letter_payload(number)
         if known is None:
             raise HTTPException(404, f"the dead letter {number} holds no document")
         headers = {**HEADERS, "Content-Disposition": f'attachment; filename="dead-letter-{number}.xml"'}
-        return Response(known[2], media_type="application/octet-stream", headers=headers)
+        return download(known[2], "application/octet-stream", headers, service.settings.data)
 
     async def correct(number: int, text: str) -> Published | None:
         """Publish another text instead of the document of a dead letter; only one of both letters stays."""
@@ -194,7 +195,7 @@ def _add_dead_letters(routes: APIRouter, service: Service, pages: Pages) -> None
             await asyncio.to_thread(retention.delete_dead_letter, service.store, gone)
         return answer
 
-    @routes.post("/dead-letters/{number}")
+    @routes.post("/dead-letters/{number}", dependencies=turn_by_number(service.dead_letter_size))
     async def again(request: Request, number: int, do: Text, text: Text = "") -> Response:
         if do == "discard":
             await asyncio.to_thread(retention.delete_dead_letter, service.store, number)

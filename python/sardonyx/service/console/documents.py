@@ -14,6 +14,7 @@ from fastapi.responses import RedirectResponse, Response, StreamingResponse
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
+from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.api.models import Number
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
@@ -134,10 +135,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 await asyncio.sleep(_LOOK_SECONDS)
 
         return StreamingResponse(
-            new(), media_type="text/event-stream", headers={**HEADERS, "Cache-Control": "no-store"}
+            new(),
+            media_type="text/event-stream",
+            headers={**HEADERS, "Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
 
-    @routes.get("/documents/{number}")
+    @routes.get("/documents/{number}", dependencies=turn_by_number(service.document_size))
     def document(request: Request, number: int) -> Response:
         story = service.story(number)
         if story is None:
@@ -166,14 +169,14 @@ def router(service: Service, pages: Pages) -> APIRouter:
             left_out=left_out,
         )
 
-    @routes.get("/documents/{number}/payload")
+    @routes.get("/documents/{number}/payload", dependencies=turn_by_number(service.document_size))
     def payload(number: int) -> Response:
         found = service.document(number)
         if found is None:
             raise HTTPException(404, f"there is no document {number}")
         # Not as XML, which a browser would interpret.
         headers = {**HEADERS, "Content-Disposition": f'attachment; filename="document-{number}.xml"'}
-        return Response(found.payload, media_type="application/octet-stream", headers=headers)
+        return download(found.payload or b"", "application/octet-stream", headers, service.settings.data)
 
     @routes.get("/streams/{stream}/documents/{document_id:path}")
     def by_id(stream: str, document_id: str) -> Response:

@@ -6,13 +6,13 @@ It asks the service what the service would do: `explain` and `backtest` use the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
-from fastapi import APIRouter, Request
+from fastapi import APIRouter, Depends, Request
 from fastapi.responses import RedirectResponse, Response
 from starlette.datastructures import UploadFile
 
@@ -27,6 +27,7 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.service.access.stored import turn
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
 from sardonyx.service.console.clauses import essential
@@ -107,7 +108,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
     trial = Trial(service, pages)
 
-    @routes.get("/try")
+    async def wait(request: Request) -> AsyncIterator[None]:
+        given = request.query_params if request.method == "GET" else await request.form()
+        async with turn(request, trial.size, Fields.of(given)):
+            yield
+
+    @routes.get("/try", dependencies=[Depends(wait, scope="function")])
     def look(request: Request) -> Response:
         fields = Fields.of(request.query_params)
         if "subscription" in request.query_params:
@@ -116,7 +122,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             fields.stream = trial.likely_stream(fields.document)
         return trial.page(request, fields)
 
-    @routes.post("/try")
+    @routes.post("/try", dependencies=[Depends(wait, scope="function")])
     async def submit(request: Request) -> Response:
         async with request.form() as form:
             fields = Fields.of(form)
@@ -165,6 +171,13 @@ class Trial:
             answer=self._answer(fields, profile),
             error=error,
         )
+
+    def size(self, fields: Fields) -> int:
+        """The size of the chosen stored document; without a choice, of the largest that may be offered."""
+        if fields.document:
+            return self._service.document_size(_number(fields.document))
+        offered = self._service.documents(stream=fields.stream or None, limit=_OFFERED)
+        return max((each.size for each in offered), default=0)
 
     def likely_stream(self, document: str) -> str:
         """The stream of a stored document, or the first one, where nothing was chosen."""
@@ -240,7 +253,7 @@ class Trial:
         return replace(draft, ignore_namespaces=former.ignore_namespaces, notify_empty=former.notify_empty)
 
     def _stored(self, number: str) -> StoredDocument | None:
-        return self._service.document(int(number)) if number.isdecimal() and len(number) < 19 else None
+        return self._service.document(found) if (found := _number(number)) else None
 
     def _changed(self, fields: Fields) -> StoredSubscription | None:
         return self._service.subscription(fields.changes) if fields.changes else None
@@ -306,6 +319,10 @@ class Trial:
             told = areas.select(document, profile, [draft.subscription_id], own, lambda _: draft, lambda: about)
             answer.is_elsewhere = not told
             answer.drawing = drawn([("document", about.shape), ("subscription", read_area(area))])
+
+
+def _number(text: str) -> int | None:
+    return int(text) if text.isdecimal() and len(text) < 19 else None
 
 
 def _as_lines(namespaces: Namespaces) -> str:

@@ -55,13 +55,16 @@ class Metrics:
 
     def published(self, published: Iterable[Published]) -> None:
         """Count documents that were published."""
+        groups: dict[tuple[str, str], list[Published]] = {}
         for each in published:
             stream = each.stream if each.stream in self._streams else "other"
             outcome = "duplicate" if each.is_duplicate else "accepted" if each.refused is None else each.refused.kind
-            self._documents(stream, outcome).inc()
+            groups.setdefault((stream, outcome), []).append(each)
+        for (stream, outcome), group in groups.items():
+            self._documents(stream, outcome).inc(len(group))
             if outcome == "accepted":
-                self._notifications.inc(len(each.subscriptions))
-                self._unrecognised(stream).inc(each.warning is not None)
+                self._notifications.inc(sum(len(each.subscriptions) for each in group))
+                self._unrecognised(stream).inc(sum(each.warning is not None for each in group))
 
     def answered(self, answer: Answer) -> None:
         """Count a request to an endpoint."""

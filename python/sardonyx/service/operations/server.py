@@ -30,6 +30,8 @@ _SWITCH_SECONDS = 0.0005
 """Threads hand over the interpreter so often; by default a request may wait ten times as long for it."""
 _KEEP_SECONDS = 30
 """Longer than clients keep a connection: otherwise one may be closed at the moment when they use it again."""
+_GC_THRESHOLDS = (5000, 1, 5)
+"""Fewer young collections, which scan requests that are about to end; full ones stay about as frequent."""
 _FILES = 65_536
 _HEADER_SECONDS = 60.0
 """A connection that has sent no whole request for so long is closed."""
@@ -126,6 +128,7 @@ def run(settings: ServiceSettings, on_start: Callable[[str, str], None]) -> None
             # What is there now stays; looking through it again would make requests wait.
             gc.collect()
             gc.freeze()
+            gc.set_threshold(*_GC_THRESHOLDS)
             on_start(address, f"{settings.public_url or address}/sign-in?code={service.keys.sign_in_code()}")
 
         sys.setswitchinterval(_SWITCH_SECONDS)
