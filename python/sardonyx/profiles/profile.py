@@ -211,7 +211,10 @@ class Profile(Settings, frozen=True):
             elif nodes and (text := " ".join(nodes[0]["value"].split())):
                 texts.setdefault(place, []).append(text)
                 first.setdefault(place, text)
-        sender, references = first.get("sender"), texts.get("references")
+        sender, is_cancellation = first.get("sender"), "cancellation" in texts
+        references = tuple(_references(" ".join(texts["references"]), sender)) if "references" in texts else ()
+        if not brief and "title" not in first and (is_cancellation or references):
+            first["title"] = _follow_up_title(is_cancellation, [name for _, name, _ in references])
         return Facts(
             "/".join(texts.get("id", ())) or None,
             next(filter(None, map(read_time, texts.get("time", ()))), None),
@@ -223,8 +226,8 @@ class Profile(Settings, frozen=True):
             is_recognised=bool(types if self.document.root else "id" in texts or (self.feed and "title" in texts)),
             sender=sender,
             qualifiers=(*types, *texts.get("qualifiers", ())),
-            references=tuple(_references(" ".join(references), sender)) if references else (),
-            is_cancellation="cancellation" in texts,
+            references=references,
+            is_cancellation=is_cancellation,
             status=first.get("status"),
         )
 
@@ -364,6 +367,12 @@ def _broker(queries: Any, nodes: int, folder: str) -> Broker:
     if refused:
         raise SettingsError(f"{folder}: {refused[0]}")
     return broker
+
+
+def _follow_up_title(is_cancellation: bool, ids: Sequence[str]) -> str:
+    kind = "Cancellation" if is_cancellation else "Update"
+    more = f" and {len(ids) - 1:,} more" if len(ids) > 1 else ""
+    return f"{kind} of {ids[0]}{more}" if ids else kind
 
 
 def _references(text: str, own_sender: str | None) -> Iterator[tuple[str | None, str, datetime | None]]:

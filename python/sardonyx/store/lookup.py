@@ -78,12 +78,13 @@ class Lookup:
         aliased = self._read(_BY_ALIAS, stream, alias=_digest(sender, name), before=before)
         return list({each.number: each for each in (*direct, *aliased)}.values())
 
-    def add_aliases(self, aliases: Mapping[int, Sequence[StatedId]]) -> None:
-        """Record, by number, the stated id of documents and then the ids that they refer to."""
+    def add_aliases(self, aliases: Mapping[int, tuple[Sequence[StatedId], Sequence[StatedId]]]) -> None:
+        """Record, by number, the ids that documents state and those that they refer to."""
         rows = [
-            (number, (">" if position else "") + _digest(*each))
-            for number, ids in aliases.items()
-            for position, each in enumerate(ids)
+            (number, mark + _digest(*each))
+            for number, (stated, referenced) in aliases.items()
+            for mark, ids in (("", stated), (">", referenced))
+            for each in ids
         ]
         if rows:
             with self._connection(writes=True) as connection:

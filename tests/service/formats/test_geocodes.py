@@ -72,3 +72,14 @@ def test_a_bad_table_is_refused(tmp_path: Path, text: str, message: str) -> None
     (tmp_path / "zones.json").write_text(text)
     with pytest.raises(SettingsError, match=message):
         Geocodes(tmp_path / "zones.json", {"CELL_ID": "cell"})
+
+
+def test_unresolved_codes_are_logged_sparingly(
+    driver: Driver, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    (tmp_path / "zones.json").write_text(table((HERE, {"zone": "L1"})))
+    driver.restart(geocodes=tmp_path / "zones.json")
+    harmless = {(code("ZONE", "L1"),): ("here",), (NEAR + code("CELL", "x"),): ("here",)}
+    check(driver, {**harmless, **{(code("CELL", str(at)),): EVERYBODY for at in range(1, 8)}})
+    logged = [each for each in caplog.messages if "geocode_properties" in each]
+    assert [each.partition("the geocode ")[2][:6] for each in logged] == ["CELL 1", "CELL 2", "CELL 4"]

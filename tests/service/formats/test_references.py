@@ -11,7 +11,7 @@ from sardonyx import Document, Subscription
 from sardonyx.service.formats.upgrade import adopt_stored
 from sardonyx.store.notifications import MANY
 from tests.service.formats.conftest import Driver
-from tests.support.formats import FAR, HERE, NEAR, SENDER, SENT, SEVERE, THERE, alert, cancel, refer
+from tests.support.formats import FAR, HERE, NEAR, SENDER, SENT, SEVERE, THERE, alert, cancel, edxl, refer
 
 CANCELS = "/cap:alert[cap:msgType = 'Cancel']"
 MADE = "for $s in //cap:severity return <s>{$s/text()}</s>"
@@ -165,3 +165,29 @@ def test_the_console_shows_references(client: TestClient) -> None:
     fields = {"stream": "cap", "document": number, "query": SEVERE, "area": "47.6,9.3"}
     assert "it updates or cancels a" in client.get("/try", params=fields).text
     assert "about another area" in client.get("/try", params=fields | {"query": CANCELS, "area": "60,20"}).text
+
+
+@pytest.mark.parametrize("wraps_cancel", [False, True])
+@pytest.mark.parametrize("way", ["in order", "together", "reversed", "upgraded"])
+def test_envelopes_that_are_stored_whole(driver: Driver, way: str, wraps_cancel: bool) -> None:
+    driver.subscribe("now", SEVERE)
+    driver.subscribe("later", SEVERE, delayed=True)
+    service = driver.service
+    documents = [
+        Document("envelope", edxl(alert("a", NEAR), alert("b", NEAR)), "cap"),
+        Document("other", edxl(cancel("x", "unknown")), "cap"),
+        Document("c", edxl(alert("y"), cancel("c", "b")) if wraps_cancel else cancel("c", "b"), "cap"),
+    ][:: -1 if way == "reversed" else 1]
+    if way == "upgraded":
+        service.store.publish([documents.pop(0)], service.broker)
+        adopt_stored(service.references)
+    for batch in [documents] if way == "together" else [[each] for each in documents]:
+        driver.run(service.publish_many(batch))
+    assert driver.received("now") == driver.received("later") == ["envelope", "c"]
+
+
+def test_a_cancellation_without_info_has_a_title(client: TestClient) -> None:
+    client.put("/v1/subscriptions/s", json={"query": CANCELS, "stream": "cap"}).raise_for_status()
+    headers = {"Content-Type": "application/xml"}
+    client.post("/v1/streams/cap/documents", content=cancel("c", "a", "b"), headers=headers).raise_for_status()
+    assert "<title>Cancellation of a and 1 more</title>" in client.get("/v1/feed.atom?subscription_id=s").text

@@ -35,6 +35,8 @@ _QUERIES = 100
 _NODES = 10_000
 """With so many nodes there may be more, which are about other parts."""
 _REMARKS = 10
+_UNRESOLVED = "the geocode"
+"""How the remark on an unknown geocode starts."""
 
 Span = tuple[int, int]
 
@@ -57,6 +59,8 @@ class DocumentArea:
     """Its parts with different areas."""
     remarks: tuple[str, ...] = ()
     """What is wrong with them, and how they were understood."""
+    unresolved: str | None = None
+    """The first remark on a geocode that counts as everywhere."""
 
     @property
     def shape(self) -> BaseGeometry | None:
@@ -81,7 +85,8 @@ def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | N
         Part(union([shape for block in blocks for shape in _shapes(block, geocodes, remarks)]), tuple(spans))
         for blocks, spans in parts.items()
     ]
-    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS])
+    unresolved = next((each for each in remarks if each.startswith(_UNRESOLVED)), None)
+    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS], unresolved)
 
 
 def union(shapes: Sequence[BaseGeometry | None]) -> BaseGeometry | None:
@@ -103,7 +108,7 @@ def _shapes(block: AreaBlock, geocodes: Geocodes | None, remarks: list[str]) -> 
     if block.shapes or any(system not in unknown for system, _ in block.geocodes):
         return shapes
     cause = "the stream has no `geocodes` table" if geocodes is None else "it is not in the stream's `geocodes` table"
-    remarks += [f"the geocode {system} {code} counts as everywhere: {cause}" for system, code in unknown.items()]
+    remarks += [f"{_UNRESOLVED} {system} {code} counts as everywhere: {cause}" for system, code in unknown.items()]
     if not unknown:
         remarks.append("an area has neither coordinates nor a geocode, and counts as everywhere")
     return [None]

@@ -9,7 +9,7 @@ from functools import cache
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
 from sardonyx.model import Document, Subscription
-from sardonyx.service.areas.selection import Areas, select
+from sardonyx.service.areas.selection import Areas, DocumentArea, select
 from sardonyx.service.formats.identity import Incoming, causal_order, incoming
 from sardonyx.service.formats.references import UNSTORED, References
 from sardonyx.store.lookup import Found, Lookup, StatedId
@@ -26,7 +26,14 @@ def _in_area(
     profile = references.streams.profile(document.stream) if areas.shapes else None
     if profile is None:
         return ids
-    return select(document, profile, ids, areas, find, lambda: references.area(profile, document, number))
+
+    def locate() -> DocumentArea:
+        area = references.area(profile, document, number)
+        if area.unresolved and number is None:  # only backtests and `explain` give a number
+            references.streams.warn_unresolved(document, area.unresolved)
+        return area
+
+    return select(document, profile, ids, areas, find, locate)
 
 
 class Recipients:
@@ -35,7 +42,7 @@ class Recipients:
     def __init__(self, references: References, areas: Areas, find: Find) -> None:
         self._references, self._areas, self._find = references, areas, find
         self._unwritten: dict[tuple[str | None, str], Sequence[str]] = {}
-        self._selected: dict[tuple[str | None, str], StatedId] = {}
+        self._selected: dict[tuple[str | None, str], list[StatedId]] = {}
 
     def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
         """The subscriptions to notify of a stored document."""
@@ -45,7 +52,7 @@ class Recipients:
         ids = _in_area(references, document, None, matched, self._areas, self._find)
         if references.are_followed(document.stream):
             document = incoming(document, references.streams.profile(document.stream))
-            stated, *referenced = references.stated_ids(document)
+            stated, referenced = references.stated_ids(document)
             for number, earlier in references.of(document) if referenced else ():
                 unwritten = self._unwritten.get((earlier.stream, earlier.document_id), ())
                 others = {*references.lookup.recipients(number), *unwritten}.difference(ids)
@@ -63,11 +70,11 @@ class Recipients:
         selected, self._selected = self._selected, {}
         self._unwritten.clear()
         lookup = lookup or self._references.lookup
-        referenced = lookup.referenced(selected.values())
+        referenced = lookup.referenced(each for stated in selected.values() for each in stated)
         pending = [
             found
             for (stream, name), stated in selected.items()
-            if stated in referenced
+            if referenced.intersection(stated)
             for found in lookup.by_ids(stream, [name]).values()
         ]
         if pending:

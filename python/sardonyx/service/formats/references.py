@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import logging
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache, partial
 from typing import NamedTuple
 
+from sardonyx.errors import DocumentError
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
-from sardonyx.service.formats.identity import ProfileOf, facts_of
+from sardonyx.service.formats.identity import Incoming, ProfileOf, facts_of
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Found, Lookup, StatedId
 
 __all__ = ["UNSTORED", "References", "Streams"]
+
+_logger = logging.getLogger("sardonyx")
 
 UNSTORED = 2**62
 """The number of a document that is not stored: it comes after all others."""
@@ -27,6 +35,8 @@ class Streams(NamedTuple):
     settings: ServiceSettings
     profile: ProfileOf
     geocodes: Mapping[str | None, Geocodes]
+    unresolved: Counter[str | None]
+    """By stream, how often a geocode could not be resolved."""
 
     @classmethod
     def load(cls, settings: ServiceSettings, profile: ProfileOf) -> Streams:
@@ -36,17 +46,38 @@ class Streams(NamedTuple):
             settings,
             profile,
             {name: Geocodes(each.geocodes, each.geocode_properties) for name, each in streams if each.geocodes},
+            Counter(),
         )
+
+    def warn_unresolved(self, document: Document, remark: str) -> None:
+        """Log the 1st, 2nd, 4th, 8th and so on of a stream's unresolved geocodes."""
+        self.unresolved[document.stream] += 1
+        if (total := self.unresolved[document.stream]).bit_count() == 1:
+            _logger.warning(
+                "%r in %r: %s; check the settings `geocodes` and `geocode_properties` (%d so far)",
+                document.document_id, document.stream, " ".join(remark[:300].split()), total,
+            )  # fmt: skip
+
+
+def _read_messages(streams: Streams, stream: str | None, payload: bytes) -> list[Facts]:
+    with suppress(DocumentError):
+        if profile := streams.profile(stream):
+            contents = profile.unwrap(payload, streams.settings.broker.limits)
+            return [profile.facts(each, brief=True) for each in contents or [payload]]
+    return []
 
 
 class References:
     """Resolves references within a stream. Thread-safe if its lookup is.
 
-    Where the `number` of a document is None, it is looked up by its id.
+    Where the `number` of a document is None, it is looked up by its id. An envelope that is stored whole stands for
+    every message in it.
     """
 
     def __init__(self, streams: Streams, lookup: Lookup) -> None:
         self.streams, self.lookup = streams, lookup
+        # Many references may lead to one large envelope.
+        self._read_messages = lru_cache(2)(partial(_read_messages, streams))
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""
@@ -54,10 +85,9 @@ class References:
 
     def late(self, document: Document, number: int) -> list[Found]:
         """The documents that it updates or cancels, and that arrived after it."""
-        own = self._facts(document)
         return [
             each
-            for sender, name, _ in (own.references[-_REFERENCES:] if own else ())
+            for sender, name in self.stated_ids(document)[1]
             for each in self.lookup.by_stated_id(document.stream, sender, name, UNSTORED)
             if each.number > number and self._names_exactly(document, each.document)
         ]
@@ -66,17 +96,17 @@ class References:
         """The stored documents that update or cancel one, whenever they arrived."""
         return [
             each
-            for each in self.lookup.referring_to(found.document.stream, self.stated_ids(found.document)[0])
+            for stated in self.stated_ids(found.document)[0]
+            for each in self.lookup.referring_to(found.document.stream, stated)
             if (each.number != found.number and self._names_exactly(each.document, found.document))
             or (each.number > found.number and found.number in dict(self.of(each.document, each.number)))
         ]
 
-    def stated_ids(self, document: Document) -> list[StatedId]:
-        """The id that a document states, and then those that it refers to."""
-        own = facts_of(document, self.streams.profile(document.stream))
-        if own is None:
-            return [(None, "")]
-        return [(own.sender, own.document_id or ""), *(each[:2] for each in own.references[-_REFERENCES:])]
+    def stated_ids(self, document: Document) -> tuple[list[StatedId], list[StatedId]]:
+        """The ids that a document states, at least one, and those that it refers to."""
+        messages = self._messages(document)
+        stated = [(own.sender, own.document_id or "") for own in messages] or [(None, "")]
+        return stated, [each[:2] for own in messages for each in own.references][-_REFERENCES:]
 
     def record(self, documents: Iterable[Found]) -> None:
         """Index stored documents by the ids that they state and refer to."""
@@ -112,12 +142,20 @@ class References:
     def _facts(self, document: Document) -> Facts | None:
         return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None
 
+    def _messages(self, document: Document) -> list[Facts]:
+        """The facts of a document, or of each one in an envelope."""
+        if not self.are_followed(document.stream):
+            return []
+        if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
+            return [document.facts]
+        return self._read_messages(document.stream, bytes(as_bytes(document.payload)))
+
     def _names_exactly(self, document: Document, other: Document) -> bool:
         """The time must agree too: a cancellation does not apply to a later alert that reuses the id."""
-        own, its = self._facts(document), self._facts(other)
-        if own is None or its is None or its.timestamp is None or own.status != its.status:
-            return False
-        return (its.sender, its.document_id, its.timestamp) in own.references
+        theirs = set(self._messages(other))
+        # A message that both envelopes carry has reached the recipients of either.
+        named = {(*each, own.status) for own in set(self._messages(document)) - theirs for each in own.references}
+        return any((its.sender, its.document_id, its.timestamp, its.status) in named for its in theirs if its.timestamp)
 
     def _inherits(self, profile: Profile, document: Document) -> bool:
         facts = self._facts(document)
@@ -129,18 +167,18 @@ class References:
 
     def _resolve(self, document: Document, number: int | None) -> Iterator[list[Found]]:
         """For each reference the documents that it may mean."""
-        own = self._facts(document)
-        if own is None or not own.references:
+        named = [(*each, own.status) for own in self._messages(document) for each in own.references]
+        if not named:
             return
         if number is None:
             stored = self.lookup.by_ids(document.stream, [document.document_id])
             number = next((each.number for each in stored.values()), UNSTORED)
-        for sender, name, sent in dict.fromkeys(own.references[-_REFERENCES:]):
+        for sender, name, sent, status in dict.fromkeys(named[-_REFERENCES:]):
             candidates = [
                 (each, facts.timestamp)
                 for each in self.lookup.by_stated_id(document.stream, sender, name, number)
-                if (facts := self._facts(each.document)) is not None
-                and (facts.sender, facts.document_id, facts.status) == (sender, name, own.status)
+                for facts in self._messages(each.document)
+                if (facts.sender, facts.document_id, facts.status) == (sender, name, status)
             ]
             # The time only chooses among namesakes: a wrong one must not lose a cancellation.
             yield [each for each, time in candidates if time == sent] or [each for each, _ in candidates]
