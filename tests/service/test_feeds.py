@@ -6,9 +6,10 @@ from xml.etree import ElementTree
 import pytest
 from fastapi.testclient import TestClient
 
-from sardonyx import Subscription
+from sardonyx import Document, Subscription
 from sardonyx.service import create_app
 from sardonyx.service.delivery.atom import atom as outgoing_feed
+from sardonyx.service.formats.upgrade import adopt_stored
 from tests.service.conftest import make
 from tests.support.containers import zipped
 from tests.support.feeds import atom, item, rss, run, stored
@@ -229,3 +230,19 @@ def test_subscriptions_that_miss_the_version_of_a_feed_are_logged_once(tmp_path,
         assert caplog.text.count("subscriptions such as 'old' do not bind") == 1
 
     run(tmp_path, test, "atom")
+
+
+def test_a_linked_envelope_that_was_stored_whole_is_not_published_again(tmp_path):
+    async def test(service, reader, site):
+        # A release named it by its link, and each later version by a hash too.
+        versions = {f"{site.url}/e": "ab", f"{site.url}/e#0123456789abcdef": "bc", "another-publisher": "d"}
+        old = [Document(name, in_edxl(map(alert, names)), "s") for name, names in versions.items()]
+        service.store.publish(old, service.broker)
+        adopt_stored(service.references)
+        for names, new in (("ab", []), ("bcd", ["d"])):
+            site.put("/e", in_edxl(map(alert, names)))
+            site.put("/feed", atom(f"<title>{names}</title><link href='e'/>"))
+            await reader.look()
+            assert (ids(service)[3:], service.sources()[0].error) == (new, None)
+
+    run(tmp_path, test, "cap")

@@ -25,7 +25,7 @@ from sardonyx.service.sources.contents import Contents, ContentsReader
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, embedded, last_number, publish
-from sardonyx.service.sources.upgrade import published_before, warn_of_old_prefixes
+from sardonyx.service.sources.upgrade import not_published_whole, published_before, warn_of_old_prefixes
 
 __all__ = ["FeedReader"]
 
@@ -272,12 +272,13 @@ class FeedReader:
         if response is None:
             raise FetchError(f"{name} answered 304 to an unconditional request")
         try:
-            return await self._work(self._contents.of_link, response, name)
+            found = await self._work(self._contents.of_link, response, name)
         except DocumentError as error:
             if not is_last_attempt:
                 raise FetchError(f"{name} cannot be read, and is fetched again: {error}") from None
             # Publishing it makes a dead letter, with the reason.
             return [document_of(response.payload, None, name, self._memory.stream)]
+        return await self._work(not_published_whole, self._service, self._memory.stream, link, response.payload, found)
 
 
 def _by_date(entries: _Entries) -> _Entries:

@@ -19,6 +19,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.service.service import Service
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, documents_of, last_number, publish
+from sardonyx.service.sources.upgrade import not_published_whole
 from sardonyx.store import sources
 from sardonyx.system.folders import below
 
@@ -213,6 +214,7 @@ class FolderReader:
             documents = documents_of(self._service, self._memory.stream, payload, name)
         except DocumentError:  # publishing makes it a dead letter that keeps the payload
             documents = [document_of(payload, None, name, self._memory.stream)]
+        documents = not_published_whole(self._service, self._memory.stream, name, payload, documents)
         self._batch.documents += documents
         self._batch.since += [since] * len(documents)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -17,15 +17,19 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
+from sardonyx.model import Document
 from sardonyx.profiles import Profile
+from sardonyx.service.formats.identity import Incoming
+from sardonyx.service.formats.references import UNSTORED
 from sardonyx.service.service import Service
 from sardonyx.service.sources.contents import Contents, ContentsReader
 from sardonyx.service.sources.fetching import FetchError, Response
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, fingerprint
 from sardonyx.store import sources
+from sardonyx.store.lookup import Found
 
-__all__ = ["published_before", "warn_of_old_prefixes"]
+__all__ = ["not_published_whole", "published_before", "warn_of_old_prefixes"]
 
 _logger = logging.getLogger("sardonyx")
 _OLD_ROOTS = ("", EXTENSIONS["atom"], EXTENSIONS["rdf"])
@@ -58,6 +62,30 @@ def published_before(
             # The links in a feed that was published whole were never followed.
             known.update(former.documents, () if reader.linked_format else former.entries)
     return known
+
+
+def not_published_whole(
+    service: Service, stream: str, origin: str, payload: bytes, documents: list[Document]
+) -> list[Document]:
+    """The documents of a payload, without those in a stored envelope from the same link or file name. Blocks."""
+    wrapped = [each for each in documents if isinstance(each, Incoming) and each.was_wrapped]
+    if not wrapped or (profile := service.profile(stream)) is None:
+        return documents
+    lookup, name = service.references.lookup, document_of(b"", None, origin, stream).document_id
+    published: set[bytes] = set()
+
+    def add(stored: Iterable[Found]) -> None:
+        for _, envelope in stored:
+            if name in (envelope.document_id, envelope.document_id.rpartition("#")[0]):
+                with suppress(DocumentError):
+                    published.update(profile.unwrap(envelope.payload or b"", service.settings.broker.limits))
+
+    add(lookup.by_ids(stream, [name, f"{name}#{fingerprint(payload)}"]).values())
+    # Other versions of the envelope have unknown hashes in their ids.
+    for each in wrapped if service.references.are_followed(stream) else ():
+        if each.facts is not None and each.facts.document_id and each.payload not in published:
+            add(lookup.by_stated_id(stream, each.facts.sender, each.facts.document_id, UNSTORED))
+    return [each for each in documents if each.payload not in published]
 
 
 def warn_of_old_prefixes(service: Service, memory: Memory, entry: Entry, profile: Profile) -> None:
