@@ -62,3 +62,12 @@ def test_explain_takes_the_ids_that_match_shows(arguments, code, message):
     result = run("explain", "--subscription-id", "1", *arguments)
     assert result.exit_code == code
     assert message in result.stderr
+
+
+@pytest.mark.parametrize("command", [["match", "e.xml"], ["explain", "--subscription-id", "1", "e.xml#0"]])
+def test_hints_for_an_unread_entity(command):
+    Path("e.xml").write_text("<!DOCTYPE all SYSTEM 'all.dtd'><all>\n\n<ship>&unknown;</ship></all>")
+    arguments = [*command, "--json", "--record", "ship"]
+    without, given = CliRunner().invoke(main, [*arguments, "-s", "q.txt"]).stdout, run(*arguments).stdout
+    assert ("--dtd" in without, "--dtd" in given) == (True, False)
+    assert all("relative to the record" in each for each in (without, given))

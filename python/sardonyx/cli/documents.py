@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -39,6 +39,17 @@ def load_profile(name: str | None) -> Profile | None:
     from sardonyx.profiles import Profile  # most commands start without it
 
     return Profile.load(name)
+
+
+def with_hints(letter: DeadLetter, reader: FileReader) -> DeadLetter:
+    """The dead letter of a document that was read but cannot be parsed, with hints about the options."""
+    message = letter.message
+    if letter.kind == "unread_entity" and reader.entities is None:
+        message += "; if a DTD declares its text, name a local copy with --dtd"
+    is_record = reader.record is not None and re.search(r"#\d+$", letter.document_id or "")
+    if is_record and letter.line is not None and letter.subscription_id is None:
+        message += " (the position is relative to the record, not the file)"
+    return replace(letter, message=message)
 
 
 def unwrapped(

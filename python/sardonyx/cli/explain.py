@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_one
+from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_one, with_hints
 from sardonyx.compat.cli import json_line, old_flag
 from sardonyx.errors import DocumentError, EvaluationError, UnknownSubscriptionError
 from sardonyx.inputs.documents import FileReader
@@ -70,6 +70,7 @@ def explain(
         if len(documents) > 1 and subscription_id in broker and broker[subscription_id].language != "xscl":
             raise click.UsageError(f"{subscription_id!r} is no join, so it looks at one DOCUMENT")
         reader = FileReader.of(record, settings.dtd, settings.limits)
+        given = []
         try:
             given = [read_one(name, stream, reader, profile) for name in documents]
             explanation = broker.explain(subscription_id, *given)
@@ -77,7 +78,7 @@ def explain(
             raise click.BadParameter(str(error), param_hint="--subscription-id") from error
         except (DocumentError, EvaluationError) as error:
             error.document_id = error.document_id or documents[0]
-            letter = DeadLetter.of(error)
+            letter = with_hints(DeadLetter.of(error), reader) if given else DeadLetter.of(error)
             if as_json:
                 click.echo(json_line(document_id=error.document_id, error=letter.error()))
             else:

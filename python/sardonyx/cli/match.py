@@ -17,7 +17,7 @@ from rich.text import Text
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
-from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped
+from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
 from sardonyx.cli.joined import Joiner
 from sardonyx.compat.cli import json_line
 from sardonyx.errors import DocumentError, EvaluationError
@@ -146,6 +146,9 @@ def match(
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
                 outcomes = _match(population.broker, batch, nodes)
+                for document, outcome in zip(batch, outcomes, strict=True):
+                    if outcome.letters and isinstance(document, Document):
+                        outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
                 if joiner is not None:
                     outcomes += _join(population.broker, joiner, batch, outcomes, nodes)
                 output.add(outcomes)
