@@ -283,3 +283,24 @@ def test_limits_are_settings(tmp_path: Path) -> None:
         assert "repeat an id" in send(client, CSV, "id,query\n1,/a\n1,/a\n1,/a\n")["detail"]
         assert exported(client) == {}
         assert send(client, CSV, "id,query\n1,/a\n2,/a\n3,[\n")["registered"] == 2
+
+
+@pytest.mark.parametrize("field", ["delay_seconds", "expect_every_seconds"])
+def test_a_possible_thousands_separator_is_refused(client: TestClient, field: str) -> None:
+    content = f"id;query;{field}\na;/a;3.600\nb;/a;3.6\nc;/a;0.125\n"
+    assert "thousands separator; write 3600 or 3.6" in str(send(client, CSV, content)["refused"])
+    assert {name: row[field] for name, row in exported(client).items()} == {"b": 3.6, "c": 0.125}
+    assert send(client, CSV, content.replace(";", ","))["registered"] == 3
+
+
+def test_a_formula_without_a_saved_value_is_named(client: TestClient) -> None:
+    rows = [["a", "=X1"], ["b", "/a", "=X1"], ["=X1", "=X1"], ["=X2", "/a", "=X3", "=X1"]]
+    written = zipfile.ZipFile(io.BytesIO(workbook(Sheet1=[["id", "query", "stream", "description"], *rows])))
+    with written, zipfile.ZipFile(out := io.BytesIO(), "w") as saved:
+        for name in written.namelist():
+            part = written.read(name).replace(b"X2</f>", b"X2</f><v>7</v>")
+            saved.writestr(name, part.replace(b"><f>X3", b' t="str"><f>X3'))
+    refused = send(client, XLSX, out.getvalue())["refused"]
+    for field, letter in zip(("query", "stream", "id"), refused, strict=True):
+        assert f"{field} is a formula without a saved value" in str(letter)
+    assert list(exported(client)) == ["7"]

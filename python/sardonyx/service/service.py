@@ -318,6 +318,7 @@ class Service(Queries):
             checks_references=True,
             row_options=True,
             check_area=read_area,
+            stream_warning=self.intake.stream_warning,
             namespaces={name: profile.prefixes for name in self.settings.streams if (profile := self.profile(name))},
         )
         return Registration(self.store, policy, wishes, delay)

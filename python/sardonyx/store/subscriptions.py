@@ -43,6 +43,8 @@ OMITTED = pa.field("omitted", pa.uint8())
 _COLUMNS = (*FIELDS, *OPTIONS.names)
 _STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
+_CHECKED_STREAMS = 100
+"""Streams of one registration that may get a warning; each check can cost a query."""
 
 _subscription = tables.subscription.c
 
@@ -73,6 +75,8 @@ class RegistrationPolicy:
     """Raises `InvalidFieldError` for GeoJSON that is no valid area."""
     namespaces: Mapping[str, Callable[[str], Namespaces]] = field(default_factory=dict)
     """By stream, the prefixes of subscriptions that bring none, given their language."""
+    stream_warning: Callable[[str | None, bool], str | None] | None = None
+    """What may be wrong with subscribing to a stream, given whether the subscription has an area."""
 
 
 class Registration:
@@ -95,6 +99,8 @@ class Registration:
         self._warnings: list[str] = []
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
+        self._streams: dict[tuple[str | None, bool], str] = {}
+        """The first subscription of each stream, with and without an area."""
 
     def run(
         self,
@@ -127,6 +133,9 @@ class Registration:
         for name, count in self._cleared.items():
             first = self._first_cleared[name]
             self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
+        for key, first in self._streams.items():
+            if self._policy.stream_warning and (warning := self._policy.stream_warning(*key)):
+                self._warnings.append(warning if total == 1 else f"{warning} (the first such row: {first!r})")
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
@@ -211,11 +220,22 @@ class Registration:
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
                 _upsert(connection, incoming, table, version, self._options)
+                if self._policy.stream_warning:
+                    self._note_streams(table)
                 for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
                     for name in cleared.get(subscription_id, ()):
                         self._cleared[name] += 1
                         self._first_cleared.setdefault(name, subscription_id)
         return version
+
+    def _note_streams(self, table: pa.Table) -> None:
+        has_area = pc.or_(pc.is_valid(table["area"]), self._options["area"] is not None)
+        for is_limited in (False, True):
+            rows = table.select(["stream", "subscription_id"]).filter(pc.equal(has_area, is_limited))
+            streams = rows["stream"].unique()[: _CHECKED_STREAMS - len(self._streams)]
+            firsts = rows["subscription_id"].take(pc.index_in(streams, value_set=rows["stream"].combine_chunks()))
+            for stream, first in zip(streams.to_pylist(), firsts.to_pylist(), strict=True):
+                self._streams.setdefault((stream, is_limited), first)
 
     def _with_kept(self, connection: sa.Connection, table: pa.Table) -> tuple[pa.Table, dict[str, list[str]]]:
         """Imported rows with the stored options that they omit; and by id, the stored fields that they clear."""

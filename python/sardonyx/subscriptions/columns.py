@@ -189,15 +189,26 @@ def places(prefix: str, lines: Sequence[int]) -> Callable[[int], str]:
 
 
 def from_rows(
-    rows: Iterable[tuple[int, list[str]]], header: Header, path: Path, prefix: str, options: ReadOptions
+    rows: Iterable[tuple[int, list[str]]],
+    header: Header,
+    path: Path,
+    prefix: str,
+    options: ReadOptions,
+    check: Callable[[int, list[str]], str | None] | None = None,
 ) -> Iterator[SubscriptionBatch]:
-    """Batches from rows of cells, each with its line. Blank rows and repeated headers are skipped."""
+    """Batches from rows of cells, each with its line. Blank rows and repeated headers are skipped.
+
+    `check` gets the line and cells of each row, and may return a reason to refuse it.
+    """
     width = len(header.cells)
     named = max(position for position, cell in enumerate(header.cells, 1) if cell.strip())
     query = header.positions["query"]
     for chunk in chunks(((row, sum(map(len, row[1])) + len(row[1])) for row in rows), path, options):
         kept, lines, letters = [], [], []
         for line, cells in chunk:
+            if check is not None and len(cells) >= named and (reason := check(line, cells)):
+                letters.append(DeadLetter(kind="invalid_field", message=reason, source=f"{prefix}:{line}"))
+                continue
             if not any(map(str.strip, cells)):
                 continue
             if len(cells) < named or any(cells[width:]):

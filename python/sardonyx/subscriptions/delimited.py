@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import IO
 
@@ -26,6 +26,7 @@ from sardonyx.subscriptions.tabular import SubscriptionBatch, notices
 __all__ = ["has_header", "read_csv"]
 
 _DELIMITERS = ",;\t|"
+_GROUPED = re.compile(r"\+?[1-9]\d{0,2}\.\d{3}")
 _SEP = re.compile(r'"?sep=([\t -!#-~])"?[,;\s]*', re.IGNORECASE)
 
 
@@ -87,7 +88,9 @@ def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
         header = columns.read_header(layout.cells, place, options, title=layout.title, exact=layout.is_exact)
         yield from notices(*warnings, *header.warnings)
         if options.for_service:
-            yield from columns.from_rows(_rows(file.buffer, layout, path, options), header, path, str(path), options)
+            check = partial(_ambiguous_number, header) if layout.delimiter == ";" else None
+            streamed = _rows(file.buffer, layout, path, options)
+            yield from columns.from_rows(streamed, header, path, str(path), options, check)
             return
         file.seek(0)
         data = file.buffer.read()
@@ -103,6 +106,18 @@ def read_csv(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatch]:
         # Only refusals and warnings need lines, so they are counted when first asked for.
         places = cache(lambda: columns.places(str(path), [line for line, cells in rows() if cells]))
         yield columns.from_columns(table, path, options, lambda row: places()(row))
+
+
+def _ambiguous_number(header: columns.Header, _line: int, cells: list[str]) -> str | None:
+    """Spreadsheets write semicolons in locales with a decimal comma, where a point groups thousands."""
+    for name, position in header.positions.items():
+        if name.endswith("_seconds") and _GROUPED.fullmatch(cell := cells[position].strip()):
+            fraction = f"{float(cell):g}" if cell.endswith("0") else f"{cell}0"
+            return (
+                f"{name} is {cell!r}, which is ambiguous: in a file with semicolons the point may be a thousands "
+                f"separator; write {cell.replace('.', '')} or {fraction}"
+            )
+    return None
 
 
 def _is_well_quoted(data: bytes, layout: _Layout) -> bool:

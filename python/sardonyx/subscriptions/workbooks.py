@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import warnings
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
@@ -46,7 +46,8 @@ def read_workbook(path: Path, options: ReadOptions) -> Iterator[SubscriptionBatc
             found += 1
             header = columns.read_header(cells, f"{prefix}:{line}", options, title=title)
             yield from notices(*header.warnings)
-            for batch in columns.from_rows(_fitted(rows, len(cells)), header, path, prefix, options):
+            check = _unsaved_formulas(sheet, header)
+            for batch in columns.from_rows(_fitted(rows, len(cells)), header, path, prefix, options, check):
                 size += batch.table.nbytes
                 options.check(path, size=size)
                 yield batch
@@ -85,6 +86,42 @@ def _rows(sheet: Any) -> _Rows:
         if line > _SHEET_ROWS:
             raise ValueError(f"the sheet {sheet.title!r} has more than {_SHEET_ROWS:,} rows")
         yield line, ["" if value is None else _text(value) for value in values]
+
+
+def _unsaved_formulas(sheet: Any, header: columns.Header) -> Callable[[int, list[str]], str | None]:
+    """A check for rows in which a field is a formula without a value: openpyxl reads that as an empty cell."""
+    from openpyxl.utils import get_column_letter
+
+    fields = {get_column_letter(position + 1): name for name, position in header.positions.items()}
+    lines: dict[str, set[int]] = {name: set() for name in header.positions}
+    cell: dict[str, str] = {}
+
+    def start(tag: str, attributes: dict[str, str]) -> None:
+        nonlocal cell
+        tag = tag.rpartition(":")[2]
+        if tag == "c":
+            cell = attributes
+        elif tag == "f" and cell.get("t") != "str":  # that type marks a saved text, which may be empty
+            column = cell.get("r", "").rstrip("0123456789")
+            if column in fields:
+                lines[fields[column]].add(int(cell["r"][len(column) :]))
+        else:
+            cell = {}
+
+    parser = expat.ParserCreate()
+    parser.StartElementHandler = start
+    # The public way to see formulas is to load the workbook a second time, with all its strings.
+    with sheet._get_source() as source:
+        while block := source.read(1 << 20):
+            parser.Parse(block)
+
+    def check(line: int, cells: list[str]) -> str | None:
+        for name, position in header.positions.items():
+            if not cells[position] and line in lines[name]:
+                return f"{name} is a formula without a saved value; open and save the workbook in a spreadsheet program"
+        return None
+
+    return check
 
 
 def _text(value: object) -> str:

@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from difflib import get_close_matches
 from typing import NamedTuple
 
 from sardonyx.errors import UnknownSubscriptionError
@@ -15,6 +16,7 @@ from sardonyx.service.formats.identity import Incoming, facts_of, fingerprint
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.settings import Limits
+from sardonyx.store.counting import NOTICES
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.queries import Queries
@@ -99,6 +101,21 @@ class Intake:
             for envelope in self._envelopes(stream)
             if envelope.is_read_by(subscription)
         ]
+
+    def stream_warning(self, stream: str | None, has_area: bool) -> str | None:
+        """A warning for a subscription whose stream looks mistyped, or whose area has no effect."""
+        configured = list(self._settings.streams)
+        is_unknown = configured and stream not in (*configured, NOTICES)
+        if stream and is_unknown and not self._queries.documents(stream=stream, limit=1):
+            meant = get_close_matches(stream.lower(), configured, 1)
+            advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
+            also = ", and the area is ignored there" if has_area else ""
+            return f"the stream {stream!r} is not configured and has no documents{also}; {advice}"
+        profiles = map(self._population.profile, [stream] if stream else configured)
+        if has_area and not any(each and (each.document.area or each.document.geocode) for each in profiles):
+            cause = f"the stream {stream!r} has no" if stream else "no stream has a"
+            return f"the area is ignored: {cause} profile with areas, such as cap"
+        return None
 
     def count(self, published: Iterable[Published]) -> None:
         """Count new unrecognised documents; the 1st, 2nd, 4th, 8th and so on of each stream is logged."""
