@@ -27,7 +27,9 @@ _XLS_START = b"\xd0\xcf\x11\xe0"
 
 
 @contextmanager
-def opened(path: Path, options: ReadOptions, *, by_line: bool = True) -> Iterator[tuple[io.TextIOWrapper, list[str]]]:
+def opened(
+    path: Path, options: ReadOptions, *, by_line: bool = True
+) -> Iterator[tuple[io.TextIOWrapper[IO[bytes]], list[str]]]:
     """The text, over a seekable buffer of UTF-8 without a byte order mark; and a warning if the encoding was guessed.
 
     Lines end in LF; a lone CR is read as one only if no LF separates lines. With `by_line` the limits on rows apply to
