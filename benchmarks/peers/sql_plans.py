@@ -16,7 +16,7 @@ import numpy as np
 import pyarrow as pa
 
 from sardonyx.relational.steps import translated
-from sardonyx.store import bulk
+from sardonyx.store.db import bulk
 
 __all__ = ["PLANS", "SqlPlans"]
 

@@ -11,7 +11,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Subscription
 from sardonyx.service import Service
-from sardonyx.store import history
+from sardonyx.store.reading import history
 from tests.service.conftest import client_of, make
 
 

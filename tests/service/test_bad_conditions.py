@@ -29,7 +29,8 @@ from sardonyx.service.delivery import endpoints
 from sardonyx.service.operations import server as running
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
-from sardonyx.store import Delivery, Store, match_waiting, retention, tables
+from sardonyx.store import Delivery, Store, match_waiting, tables
+from sardonyx.store.maintenance import retention
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, client_of, listening, make
 

@@ -11,8 +11,8 @@ from sardonyx import Subscription
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Store
-from sardonyx.store.counting import count_matches
-from sardonyx.store.log_end import LogEnd
+from sardonyx.store.delivery.log_end import LogEnd
+from sardonyx.store.maintenance.counting import count_matches
 from tests.service.conftest import listening, make, soon
 from tests.service.receiver import receiving
 from tests.service.test_delivery import subscribed

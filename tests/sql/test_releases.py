@@ -20,7 +20,7 @@ from sardonyx import Document
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store, match_waiting
-from sardonyx.store.database import has_extras
+from sardonyx.store.db.database import has_extras
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving

@@ -18,7 +18,7 @@ from sardonyx.relational import Matcher, install, listen
 from sardonyx.service import ServiceSettings
 from sardonyx.service.operations.backup import backup
 from sardonyx.store import Store
-from sardonyx.store.namespace import Lock
+from sardonyx.store.db.namespace import Lock
 from tests.sql.test_embedded import insert, notified
 from tests.sql.test_ownership import command, exercise
 from tests.support.databases import snapshot, sql, unchanged

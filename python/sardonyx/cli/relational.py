@@ -21,7 +21,7 @@ from sardonyx.system.locations import redacted
 
 if TYPE_CHECKING:
     from sardonyx.store import Store
-    from sardonyx.store.catalog import Catalog
+    from sardonyx.store.db.catalog import Catalog
 
 STORE = click.argument("store", metavar="STORE")
 SCHEMA = click.option(
@@ -69,7 +69,7 @@ def _opened(
 
 def _check_schema(catalog: Catalog, makes: bool) -> None:
     """A mistyped or forgotten --schema must not silently create a second, empty store."""
-    from sardonyx.store.schema import has_store, schemas_with_stores
+    from sardonyx.store.db.schema import has_store, schemas_with_stores
 
     if catalog.dialect == "postgresql" and not has_store(catalog):
         others = schemas_with_stores(catalog)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import Any
 
-from sardonyx.store import Store, retention
+from sardonyx.store import Store
+from sardonyx.store.maintenance import retention
 
 
 def delete_old(store: Store, settings: Any, now: datetime, gaps: dict[str, int]) -> None:

@@ -18,8 +18,8 @@ from sardonyx.errors import MissingExtraError
 from sardonyx.relational.databases import Connection, Reader
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import TABLES
-from sardonyx.store.catalog import Catalog, Component
-from sardonyx.store.namespace import Namespace, identifier
+from sardonyx.store.db.catalog import Catalog, Component
+from sardonyx.store.db.namespace import Namespace, identifier
 
 try:
     import duckdb

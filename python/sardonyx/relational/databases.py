@@ -16,9 +16,10 @@ import pyarrow as pa
 
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
-from sardonyx.store import Store, bulk, engines
-from sardonyx.store.catalog import Catalog, Component
-from sardonyx.store.namespace import Lock, Namespace
+from sardonyx.store import Store
+from sardonyx.store.db import bulk, engines
+from sardonyx.store.db.catalog import Catalog, Component
+from sardonyx.store.db.namespace import Lock, Namespace
 
 __all__ = ["Busy", "Connection", "Reader", "connected"]
 

@@ -12,7 +12,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.relational.databases import Busy, Connection
 from sardonyx.relational.expressions import standalone
-from sardonyx.store.components import INSTALLATION
+from sardonyx.store.db.components import INSTALLATION
 
 __all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed"]
 

@@ -12,9 +12,9 @@ from sardonyx.relational.listening import START, Position, listen
 from sardonyx.relational.population import MatchingTables
 from sardonyx.relational.tables import MATCHING
 from sardonyx.store import Store
-from sardonyx.store.catalog import Catalog
-from sardonyx.store.components import INSTALLATION
-from sardonyx.store.namespace import Lock, Namespace, check_schema_name, literal
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.components import INSTALLATION
+from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, literal
 
 __all__ = ["START", "Position", "check_installing", "install", "listen", "statements"]
 

@@ -9,13 +9,14 @@ from typing import Any, NamedTuple
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Notification
-from sardonyx.store import Store, engines
-from sardonyx.store.catalog import Catalog
-from sardonyx.store.components import INSTALLATION
+from sardonyx.store import Store
 from sardonyx.store.contents import as_notifications
-from sardonyx.store.failures import DATABASE_ERRORS, is_disconnect
-from sardonyx.store.horizon import Horizon, check_sequence
-from sardonyx.store.namespace import identifier
+from sardonyx.store.db import engines
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.components import INSTALLATION
+from sardonyx.store.db.failures import DATABASE_ERRORS, is_disconnect
+from sardonyx.store.db.namespace import identifier
+from sardonyx.store.delivery.horizon import Horizon, check_sequence
 
 __all__ = ["START", "Position", "check_listening", "listen"]
 

@@ -25,7 +25,7 @@ from sardonyx.relational.verifier import Verifier
 from sardonyx.reports import MatchReport, PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store
-from sardonyx.store.namespace import check_schema_name
+from sardonyx.store.db.namespace import check_schema_name
 
 __all__ = ["Matcher", "StepReport"]
 

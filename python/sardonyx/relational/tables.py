@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from sardonyx.store.catalog import Component
+from sardonyx.store.db.catalog import Component
 
 __all__ = ["CONDITIONS", "DELAYED", "MATCHING", "RANGES", "TABLES", "TEMPORARY_TABLES", "Table"]
 

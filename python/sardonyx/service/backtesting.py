@@ -20,8 +20,8 @@ from sardonyx.service.areas.geometry import read_area, swapped
 from sardonyx.service.formats.recipients import DraftRecipient
 from sardonyx.service.formats.references import References
 from sardonyx.service.settings import RequestLimits
-from sardonyx.store import history
-from sardonyx.store.queries import Queries
+from sardonyx.store.reading import history
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 
 __all__ = ["backtest", "broker_of", "misplaced", "warnings", "with_recipient"]

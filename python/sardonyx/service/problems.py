@@ -16,7 +16,7 @@ from starlette.requests import ClientDisconnect
 from sardonyx.errors import DocumentError, SardonyxError, SettingsError, SubscriptionError, SubscriptionFileError
 from sardonyx.model import DeadLetter
 from sardonyx.service.publishing import BusyError
-from sardonyx.store.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
+from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
 

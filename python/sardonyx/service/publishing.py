@@ -19,7 +19,7 @@ from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
-from sardonyx.store.failures import is_disconnect
+from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import BrokerMatcher

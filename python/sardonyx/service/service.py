@@ -45,13 +45,15 @@ from sardonyx.service.publishing import Publisher
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import match_waiting, notifications, retention, search
-from sardonyx.store.claim import Claim
-from sardonyx.store.counting import NOTICES, count_matches, mark_reported, silent
+from sardonyx.store import match_waiting, notifications
+from sardonyx.store.delivery.claim import Claim
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.opening import open_store, start_id_rule
-from sardonyx.store.queries import Queries
+from sardonyx.store.maintenance import retention
+from sardonyx.store.maintenance.counting import NOTICES, count_matches, mark_reported, silent
+from sardonyx.store.maintenance.opening import open_store, start_id_rule
+from sardonyx.store.reading import search
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.waiting import catch_up

@@ -17,7 +17,7 @@ from sardonyx.service.areas.selection import Areas
 from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
-from sardonyx.store.database import installation_lags
+from sardonyx.store.db.database import installation_lags
 
 __all__ = ["LiveSubscriptions"]
 

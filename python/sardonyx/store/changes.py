@@ -12,8 +12,9 @@ import sqlalchemy as sa
 
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
-from sardonyx.store import bulk, tables
-from sardonyx.store.database import version_of
+from sardonyx.store import tables
+from sardonyx.store.db import bulk
+from sardonyx.store.db.database import version_of
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
 ROWS = 100_000

@@ -13,7 +13,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 from sardonyx.model import Document, Notification
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.store import tables
-from sardonyx.store.database import has_extras
+from sardonyx.store.db.database import has_extras
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.notifications import Row
 from sardonyx.store.records import StoredNotification

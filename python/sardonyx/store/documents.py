@@ -9,7 +9,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter, Document, in_utc
-from sardonyx.store import engines, tables
+from sardonyx.store import tables
+from sardonyx.store.db import engines
 
 LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""

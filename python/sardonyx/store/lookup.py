@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import Document
 from sardonyx.store import notifications, tables
-from sardonyx.store.database import Database
+from sardonyx.store.db.database import Database
 from sardonyx.store.documents import is_storable
 from sardonyx.store.publishing import Transaction
 

@@ -15,8 +15,9 @@ from typing import Any, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
 
-from sardonyx.store import engines, tables
-from sardonyx.store.database import Database, has_extras, may_drain
+from sardonyx.store import tables
+from sardonyx.store.db import engines
+from sardonyx.store.db.database import Database, has_extras, may_drain
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""

@@ -12,7 +12,7 @@ from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import notifications, tables
 from sardonyx.store.contents import share_results, write_derived
-from sardonyx.store.database import Database
+from sardonyx.store.db.database import Database
 from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row

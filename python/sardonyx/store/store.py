@@ -20,7 +20,7 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import Changes, load, read_changes
 from sardonyx.store.contents import as_notifications
-from sardonyx.store.database import Database, may_drain, version_of
+from sardonyx.store.db.database import Database, may_drain, version_of
 from sardonyx.store.documents import key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction

@@ -24,9 +24,10 @@ from sardonyx import _core
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, SubscriptionFileError, from_core
 from sardonyx.model import DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
-from sardonyx.store import bulk, notifications, tables
+from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
-from sardonyx.store.database import Database
+from sardonyx.store.db import bulk
+from sardonyx.store.db.database import Database
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.duplicates import Registered, replaced

@@ -24,7 +24,7 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
 from sardonyx.store.contents import as_notifications, share_results
-from sardonyx.store.database import Database, has_extras, may_drain, version_of
+from sardonyx.store.db.database import Database, has_extras, may_drain, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release

@@ -26,7 +26,7 @@ from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
 from sardonyx.settings import Limits
 from sardonyx.store.documents import as_bytes, is_storable
-from sardonyx.store.history import payload_of
+from sardonyx.store.reading.history import payload_of
 from sardonyx.system.memory import release_memory
 
 __all__ = ["Upload"]

@@ -17,9 +17,9 @@ from sardonyx.service.console.source_text import Mark, as_text, lines
 from sardonyx.service.delivery import endpoints
 from sardonyx.service.delivery.webhooks import Answer
 from sardonyx.service.service import Service
-from sardonyx.store import retention
-from sardonyx.store.activity import batch_sizes
-from sardonyx.store.endpoints import endpoint_names
+from sardonyx.store.delivery.endpoints import endpoint_names
+from sardonyx.store.maintenance import retention
+from sardonyx.store.reading.activity import batch_sizes
 from sardonyx.store.records import Published
 
 __all__ = ["router"]

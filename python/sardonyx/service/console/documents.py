@@ -22,9 +22,9 @@ from sardonyx.service.console.rendering import HEADERS, Pages, place, route_clas
 from sardonyx.service.console.source_text import as_text, lines
 from sardonyx.service.console.summary import profile_of, streams
 from sardonyx.service.service import Service
-from sardonyx.store.activity import activity
-from sardonyx.store.counting import NOTICES
-from sardonyx.store.queries import MANY
+from sardonyx.store.maintenance.counting import NOTICES
+from sardonyx.store.reading.activity import activity
+from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
 
 __all__ = ["router"]

@@ -25,8 +25,8 @@ from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
 from sardonyx.service.problems import problem_of
 from sardonyx.service.service import Service
-from sardonyx.store.failures import VALUE_ERRORS
-from sardonyx.store.queries import MANY
+from sardonyx.store.db.failures import VALUE_ERRORS
+from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
 
 __all__ = ["HEADERS", "Pages", "ago", "counted", "is_only_here", "not_found", "route_class", "static_files"]

@@ -14,7 +14,7 @@ from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
-from sardonyx.store import history
+from sardonyx.store.reading import history
 
 __all__ = ["router"]
 

@@ -11,7 +11,7 @@ from threading import Lock
 from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
 from sardonyx.service.service import Service
-from sardonyx.store.counting import NOTICES
+from sardonyx.store.maintenance.counting import NOTICES
 from sardonyx.store.records import StoredDocument
 
 _TITLE_BYTES = 1_000_000

@@ -40,7 +40,7 @@ from sardonyx.service.console.summary import streams
 from sardonyx.service.formats.references import UNSTORED
 from sardonyx.service.service import Service
 from sardonyx.store import Delivery
-from sardonyx.store.endpoints import endpoint_names
+from sardonyx.store.delivery.endpoints import endpoint_names
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 
 __all__ = ["router"]

@@ -18,8 +18,9 @@ from sardonyx.service.delivery.log import Log
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
 from sardonyx.service.delivery.worker import Tell, Worker
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.store import Store, endpoints
-from sardonyx.store.endpoints import Progress
+from sardonyx.store import Store
+from sardonyx.store.delivery import endpoints
+from sardonyx.store.delivery.endpoints import Progress
 
 __all__ = ["Dispatcher"]
 

@@ -14,8 +14,9 @@ from sardonyx.model import Subscription
 from sardonyx.service import outgoing
 from sardonyx.service.delivery.webhooks import new_secret
 from sardonyx.service.service import Service
-from sardonyx.store import Delivery, Store, endpoints, log
-from sardonyx.store.counting import NOTICES
+from sardonyx.store import Delivery, Store
+from sardonyx.store.delivery import endpoints, log
+from sardonyx.store.maintenance.counting import NOTICES
 from sardonyx.store.records import EndpointState
 
 __all__ = ["pause", "put", "remove", "resume"]

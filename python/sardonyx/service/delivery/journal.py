@@ -10,8 +10,9 @@ from dataclasses import replace
 
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.webhooks import Answer, Message
-from sardonyx.store import Store, endpoints
-from sardonyx.store.endpoints import Outcomes, Progress
+from sardonyx.store import Store
+from sardonyx.store.delivery import endpoints
+from sardonyx.store.delivery.endpoints import Outcomes, Progress
 
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""

@@ -14,9 +14,10 @@ from typing import Any
 
 from pydantic_core import to_json
 
-from sardonyx.store import Store, log
-from sardonyx.store.log import Filter
-from sardonyx.store.log_end import LogEnd
+from sardonyx.store import Store
+from sardonyx.store.delivery import log
+from sardonyx.store.delivery.log import Filter
+from sardonyx.store.delivery.log_end import LogEnd
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["Entry", "Follower", "Log", "as_fields"]

@@ -12,7 +12,7 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
-from sardonyx.store.endpoints import Progress
+from sardonyx.store.delivery.endpoints import Progress
 
 __all__ = ["Tell", "Worker"]
 

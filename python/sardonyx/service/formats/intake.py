@@ -16,10 +16,10 @@ from sardonyx.service.formats.identity import Incoming, facts_of, fingerprint
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.settings import Limits
-from sardonyx.store.counting import NOTICES
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.queries import Queries
+from sardonyx.store.maintenance.counting import NOTICES
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 
 __all__ = ["Intake", "Unrecognised"]

@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from sardonyx.broker import Broker
 from sardonyx.service.delivery.webhooks import Answer
-from sardonyx.store.queries import MANY, Queries
+from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
 
 __all__ = ["Metrics"]

@@ -17,7 +17,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.service.app import create_app
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.store.failures import DATABASE_ERRORS
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.system.shutdown import end_within
 
 __all__ = ["Server", "run"]

@@ -7,8 +7,8 @@ import threading
 import time
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.catalog import Execute
-from sardonyx.store.namespace import Namespace, literal
+from sardonyx.store.db.catalog import Execute
+from sardonyx.store.db.namespace import Namespace, literal
 
 __all__ = ["Horizon", "check_sequence", "sequence_sql"]
 

@@ -10,8 +10,9 @@ import sqlalchemy as sa
 
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
-from sardonyx.store import Store, search, tables
+from sardonyx.store import Store, tables
 from sardonyx.store.contents import as_records
+from sardonyx.store.reading import search
 from sardonyx.store.records import (
     Attempt,
     Cause,

@@ -8,7 +8,7 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
-from sardonyx.store.catalog import Catalog, Component
+from sardonyx.store.db.catalog import Catalog, Component
 
 __all__ = ["find", "has_index", "prepare"]
 

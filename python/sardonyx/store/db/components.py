@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sardonyx.store import tables
-from sardonyx.store.catalog import Component
+from sardonyx.store.db.catalog import Component
 
 __all__ = ["INSTALLATION", "STORE", "VERSION_TABLE"]
 

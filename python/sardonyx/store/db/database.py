@@ -14,10 +14,11 @@ from typing import Any, Self
 import sqlalchemy as sa
 
 from sardonyx.notification_ids import IdRule, NotificationIds
-from sardonyx.store import engines, tables
-from sardonyx.store.catalog import Catalog, executor
-from sardonyx.store.namespace import literal
-from sardonyx.store.schema import is_own_file, locate, migrate
+from sardonyx.store import tables
+from sardonyx.store.db import engines
+from sardonyx.store.db.catalog import Catalog, executor
+from sardonyx.store.db.namespace import literal
+from sardonyx.store.db.schema import is_own_file, locate, migrate
 
 _FEW_PAGES = 500
 """So many pages of SQLite's log are moved while others wait."""

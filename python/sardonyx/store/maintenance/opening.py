@@ -10,11 +10,13 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import IdRule, NotificationIds
-from sardonyx.store import Store, engines, search, tables
-from sardonyx.store.catalog import Catalog
-from sardonyx.store.database import has_extras
-from sardonyx.store.horizon import check_sequence
-from sardonyx.store.schema import has_store, is_own_file, schemas_with_stores
+from sardonyx.store import Store, tables
+from sardonyx.store.db import engines
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.database import has_extras
+from sardonyx.store.db.schema import has_store, is_own_file, schemas_with_stores
+from sardonyx.store.delivery.horizon import check_sequence
+from sardonyx.store.reading import search
 
 __all__ = ["open_store", "start_id_rule"]
 

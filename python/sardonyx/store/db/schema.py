@@ -11,13 +11,13 @@ import sqlalchemy as sa
 
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.store import tables
-from sardonyx.store.catalog import Catalog, Component, executor
-from sardonyx.store.components import STORE, VERSION_TABLE
-from sardonyx.store.namespace import Lock, Namespace, check_schema_name, identifier, literal
+from sardonyx.store.db.catalog import Catalog, Component, executor
+from sardonyx.store.db.components import STORE, VERSION_TABLE
+from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
 
 __all__ = ["has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
 
-_MIGRATIONS = Path(__file__).parent / "migrations"
+_MIGRATIONS = Path(__file__).parents[1] / "migrations"
 _SIGNATURE = {
     "store": ("identity", "version"),
     "subscription": ("number", "subscription_id", "query", "version"),

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.queries import MANY, Queries
+from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Attempt
 
 _BARS = 48

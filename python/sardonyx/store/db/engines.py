@@ -10,8 +10,8 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.catalog import executor
-from sardonyx.store.namespace import Namespace, literal
+from sardonyx.store.db.catalog import executor
+from sardonyx.store.db.namespace import Namespace, literal
 from sardonyx.system.locations import redacted
 
 __all__ = ["confine", "create", "enable_wal", "execute", "is_pooled", "private_connection"]

@@ -8,8 +8,8 @@ from datetime import datetime, timedelta
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.counting import NOTICES
-from sardonyx.store.queries import next_stream
+from sardonyx.store.maintenance.counting import NOTICES
+from sardonyx.store.reading.queries import next_stream
 
 __all__ = ["delete_dead_letter", "delete_old"]
 

@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.csv
 
-from sardonyx.store.namespace import identifier
+from sardonyx.store.db.namespace import identifier
 
 __all__ = ["append", "as_table"]
 

@@ -12,8 +12,9 @@ from typing import Any
 from filelock import lock_descriptor
 
 from sardonyx.errors import SettingsError
-from sardonyx.store import Store, engines
-from sardonyx.store.namespace import Lock
+from sardonyx.store import Store
+from sardonyx.store.db import engines
+from sardonyx.store.db.namespace import Lock
 
 __all__ = ["Claim", "alone"]
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, Self
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
-from sardonyx.store.namespace import Namespace, identifier, literal
+from sardonyx.store.db.namespace import Namespace, identifier, literal
 
 __all__ = ["Catalog", "Component", "DatabaseObject", "Execute", "executor"]
 

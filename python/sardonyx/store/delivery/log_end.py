@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 
 from sardonyx.store import Store
-from sardonyx.store.catalog import Execute, executor
-from sardonyx.store.horizon import Horizon, sequence_sql
-from sardonyx.store.log import number_before
+from sardonyx.store.db.catalog import Execute, executor
+from sardonyx.store.delivery.horizon import Horizon, sequence_sql
+from sardonyx.store.delivery.log import number_before
 
 __all__ = ["LogEnd"]
 

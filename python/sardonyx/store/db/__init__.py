@@ -1,0 +1,1 @@
+"""SQLite and PostgreSQL themselves: connections, transactions, the schema, bulk transfer and errors."""

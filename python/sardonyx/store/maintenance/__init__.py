@@ -1,0 +1,1 @@
+"""Start-up checks, match counts, retention and backups."""

@@ -1,0 +1,1 @@
+"""Reads for the HTTP API and the console; none waits for a writer."""
