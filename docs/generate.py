@@ -43,7 +43,7 @@ def commands(
 
 
 def cli_page() -> str:
-    """docs/cli.md."""
+    """docs/reference/cli.md."""
     parts = [f"# Command line\n\n{NOTE}\nEvery command takes `--help`.\n"]
     for name, text in commands(command_line):
         parts.append(f"## {name}\n\n```text\n{text.strip()}\n```\n")
@@ -51,7 +51,7 @@ def cli_page() -> str:
 
 
 def settings_page() -> str:
-    """docs/settings.md."""
+    """docs/reference/settings.md."""
     parts = [f"# Settings\n\n{NOTE}\n{SETTINGS}"]
     for cls in (Limits, BrokerSettings, XPushSettings, JoinSettings):
         parts.append(f"## {cls.__name__}\n\n{(cls.__doc__ or '').splitlines()[0]}\n")
@@ -79,7 +79,7 @@ its name, its value and what is needed.
 Variables of the environment do not tell upper case from lower case; give what does as JSON:
 `SARDONYX_JOINS__TIMESTAMPS='{"News": "/rss/channel/item/pubDate"}'`. The log warns of variables that are no settings.
 
-[settings.schema.json](settings.schema.json) is the JSON schema of all of them, for editors and other programs. In
+[settings.schema.json](../settings.schema.json) is the JSON schema of all of them, for editors and other programs. In
 Python `BrokerSettings.model_json_schema()` gives it.
 """  # noqa: E501  rows of a table
 
@@ -118,18 +118,18 @@ def pipeline_settings() -> Iterator[str]:
     yield from tables((PipelineSettings, ""), (SourceSettings, "source."), (SinkSettings, "sink."))
     from sardonyx.routing.kafka import SiteSettings
 
-    yield "## Sites\n\nOf the files for `sardonyx route`; [Several sites](routing.md) has an example.\n"
+    yield "## Sites\n\nOf the files for `sardonyx route`; [Several sites](../guides/routing.md) has an example.\n"
     yield from tables((SiteSettings, ""))
 
 
 SERVICE_SETTINGS = """\
 The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of `sardonyx.service.ServiceSettings`.
-[The service](service.md#settings) has an example. `broker` takes the [settings of matching](settings.md).
+[The service](../guides/service.md#settings) has an example. `broker` takes the [settings of matching](settings.md).
 """
 
 
 def service_settings_page() -> str:
-    """docs/service-settings.md."""
+    """docs/reference/service-settings.md."""
     from sardonyx.service import settings
 
     parts = [f"# Service settings\n\n{NOTE}\n{SERVICE_SETTINGS}"]
@@ -147,15 +147,15 @@ def service_settings_page() -> str:
 
 
 HTTP_API = """\
-Send an [API key](service.md#api-keys) with the route's scope as `Authorization: Bearer KEY`. Every `GET` route also
-takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
-[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](service.md#limits). `GET /v1/openapi.json` returns
-this reference as OpenAPI.
+Send an [API key](../guides/service.md#api-keys) with the route's scope as `Authorization: Bearer KEY`. Every `GET`
+route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](../guides/service.md#limits). `GET /v1/openapi.json`
+returns this reference as OpenAPI.
 """
 
 
 def http_api_page() -> str:
-    """docs/http-api.md."""
+    """docs/reference/http-api.md."""
     from sardonyx.service import Service, ServiceSettings, create_app
     from sardonyx.service.access.keys import needed
 
@@ -242,8 +242,8 @@ def field_descriptions(cls: type[Any]) -> dict[str, str]:
 
 
 def subscriptions_page() -> str:
-    """docs/subscriptions.md with its table of fields."""
-    head, rest = (HERE / "subscriptions.md").read_text(encoding="utf-8").split("-->\n", 1)
+    """docs/reference/subscriptions.md with its table of fields."""
+    head, rest = (HERE / "reference/subscriptions.md").read_text(encoding="utf-8").split("-->\n", 1)
     described = field_descriptions(sardonyx.Subscription)
     rows = ["| field | meaning | when it is absent |", "|---|---|---|"]
     for item in dataclasses.fields(sardonyx.Subscription):
@@ -266,17 +266,17 @@ API = """\
 
 
 def api_page() -> str:
-    """docs/api.md."""
+    """docs/reference/api.md."""
     parts = [f"# Python API\n\n{NOTE}\n{API}", *members(sardonyx)]
     parts.append(f"## errors\n\n{fenced(errors.__doc__ or '')}\n")
     return "\n".join(parts)
 
 
 def spark_api_page() -> str:
-    """docs/spark-api.md."""
+    """docs/reference/spark-api.md."""
     from sardonyx import spark
 
-    about = "What `from sardonyx.spark import ...` offers; [Add matching to a Spark job](spark.md) shows how to use it."
+    about = "What `from sardonyx.spark import ...` offers; [the guide](../guides/spark.md) shows how to use it."
     parts = [f"# Spark API\n\n{NOTE}\n{about}\n", *members(spark)]
     return "\n".join(parts)
 
@@ -395,14 +395,14 @@ PLOT = """\
 """
 
 PAGES = {
-    "cli.md": cli_page,
-    "settings.md": settings_page,
+    "reference/cli.md": cli_page,
+    "reference/settings.md": settings_page,
     "settings.schema.json": settings_schema,
-    "service-settings.md": service_settings_page,
-    "http-api.md": http_api_page,
-    "subscriptions.md": subscriptions_page,
-    "api.md": api_page,
-    "spark-api.md": spark_api_page,
+    "reference/service-settings.md": service_settings_page,
+    "reference/http-api.md": http_api_page,
+    "reference/subscriptions.md": subscriptions_page,
+    "reference/api.md": api_page,
+    "reference/spark-api.md": spark_api_page,
     "decisions/index.md": decisions_page,
     "images/benchmarks.svg": benchmark_plot,
 }

@@ -119,7 +119,7 @@ class Broker(OldBroker):
     def open(cls, *sources: Any, settings: BrokerSettings | None = None) -> Broker:
         """Open a broker with the subscriptions of files, folders, Arrow tables and at most one saved index.
 
-        docs/subscriptions.md describes the formats. The saved index is read first, so others may replace its
+        docs/reference/subscriptions.md describes the formats. The saved index is read first, so others may replace its
         subscriptions. Those that cannot be registered are in `refused`; a Python warning names them, and files that
         were left out. Raises `SubscriptionFileError` or `IndexFormatError` for a file that cannot be read as a whole.
 
@@ -263,11 +263,11 @@ class Broker(OldBroker):
         They replace earlier ones with the same ids. If several in one call have the same id, the last one counts, and
         the others are refused.
 
-        `subscriptions` is the path of a file or folder (docs/subscriptions.md describes the formats); or an iterable of
-        `Subscription`, of mappings with its fields, or of tuples `(subscription_id, query, ...)`; or an Arrow table,
-        record batch or reader, a Polars frame, or anything else with `__arrow_c_stream__`, with the fields as columns.
-        In tables, `namespaces` may be JSON text or a map, and the first column may be called `id`. `on_progress` gets
-        the number of subscriptions so far.
+        `subscriptions` is the path of a file or folder (docs/reference/subscriptions.md describes the formats); or an
+        iterable of `Subscription`, of mappings with its fields, or of tuples `(subscription_id, query, ...)`; or an
+        Arrow table, record batch or reader, a Polars frame, or anything else with `__arrow_c_stream__`, with the fields
+        as columns. In tables, `namespaces` may be JSON text or a map, and the first column may be called `id`.
+        `on_progress` gets the number of subscriptions so far.
 
         >>> broker = Broker()
         >>> report = broker.register_many([("1", "/a"), ("2", "/b["), {"subscription_id": "3", "query": "//c"}])
@@ -660,12 +660,12 @@ class Broker(OldBroker):
         self._has_joined = self._session.state.watermark_us is not None
 
     def stats(self) -> dict[str, int]:
-        """Counters and sizes of the index; docs/index-at-scale.md describes each of them.
+        """Counters and sizes of the index; docs/internals/index-at-scale.md describes each of them.
 
         Names that end in `_bytes` are sizes. `index_bytes` is the whole index: `mapped_bytes` in files and `heap_bytes`
         in the memory of this process, or the sum of all `part_..._bytes`. `tombstone_bytes` and `cache_bytes` come on
         top. The others are counters, such as `subscriptions`, `rows` and `segments`, and those of the matcher `xpush`
-        (docs/xpush.md) and of joins (docs/joins.md).
+        (docs/internals/xpush.md) and of joins (docs/internals/joins.md).
 
         >>> broker = Broker()
         >>> broker.register("1", "/a[@b = 'c']")

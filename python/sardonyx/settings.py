@@ -1,7 +1,7 @@
 """The settings of a broker: frozen objects, given once.
 
-Every setting says its unit, its default and why the default is what it is; `docs/settings.md` and the JSON schema are
-made from this file.
+Every setting says its unit, its default and why the default is what it is; `docs/reference/settings.md` and the JSON
+schema are made from this file.
 """
 
 from __future__ import annotations
@@ -285,7 +285,7 @@ class XPushSettings(Settings, OldXPushSettings, frozen=True):
 
 
 class JoinSettings(Settings, OldJoinSettings, frozen=True):
-    """How late documents may be, and how much joins remember; see docs/joins.md.
+    """How late documents may be, and how much joins remember; see docs/internals/joins.md.
 
     >>> JoinSettings(lateness=timedelta(seconds=5), timestamps={"news": "/rss/channel/item/pubDate"}).lateness
     datetime.timedelta(seconds=5)

@@ -33,7 +33,7 @@ def browser(_window: Browser) -> Browser:
 def picture(browser: Browser, repository: Path, tmp_path: Path) -> Callable[[str], None]:
     """Take a picture for the pages that name it; it is kept with `make images` only, since times differ in each."""
     folder = repository / "docs" / "images" if os.environ.get("SARDONYX_IMAGES") else tmp_path
-    pages = "".join(page.read_text(encoding="utf-8") for page in (repository / "docs").glob("*.md"))
+    pages = "".join(page.read_text(encoding="utf-8") for page in (repository / "docs").rglob("*.md"))
 
     def take(name: str) -> None:
         if f"images/{name}.png" not in pages:

@@ -24,7 +24,7 @@ ELSEWHERE = {
 def pages() -> list[str]:
     """All pages with examples that run here."""
     found = []
-    for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]:
+    for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
         text = page.read_text(encoding="utf-8")
         has_examples = re.search(r"^```(python|pycon|console)", text, re.MULTILINE) is not None
         if has_examples and page.name not in ELSEWHERE and "pyspark" not in text:
@@ -39,4 +39,4 @@ def test_examples(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_there_are_pages() -> None:
-    assert {"docs/cookbook.md", "docs/feeds.md", "docs/why-not.md"} <= set(pages())
+    assert {"docs/guides/cookbook.md", "docs/guides/feeds.md", "docs/guides/why-not.md"} <= set(pages())

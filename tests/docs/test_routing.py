@@ -1,4 +1,4 @@
-"""What docs/routing.md says of files, commands and metrics is so."""
+"""What docs/guides/routing.md says of files, commands and metrics is so."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from sardonyx.cli import main
 from sardonyx.routing.kafka import SiteSettings
 
-PAGE = (Path(__file__).parents[2] / "docs" / "routing.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "routing.md").read_text()
 
 
 def test_the_file_of_a_site(monkeypatch) -> None:

@@ -16,13 +16,13 @@ def block(page: Path, language: str) -> str:
 
 def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -> None:
     file = tmp_path / "service.yaml"
-    file.write_text(block(repository / "docs" / "sources.md", "yaml"))
+    file.write_text(block(repository / "docs" / "guides" / "sources.md", "yaml"))
     streams = ServiceSettings.read(file).streams
     assert [source.seconds for stream in streams.values() for source in stream.sources] == [60, 300, 1]
 
 
 def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path) -> None:
-    page = repository / "docs" / "profiles.md"
+    page = repository / "docs" / "guides" / "profiles.md"
     (tmp_path / "samples").mkdir()
     (tmp_path / "profile.yaml").write_text(block(page, "yaml"))
     (tmp_path / "samples" / "pallet.xml").write_text(block(page, "xml"))
@@ -35,13 +35,13 @@ def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path)
 
 
 def test_every_profile_is_in_the_table(repository: Path) -> None:
-    text = (repository / "docs" / "profiles.md").read_text()
+    text = (repository / "docs" / "guides" / "profiles.md").read_text()
     assert all(f"`{name}`" in text for name in Profile.names())
 
 
 def test_queries_of_the_alerts_page_match_the_samples(repository: Path) -> None:
     cap = Profile.load("cap")
-    queries = re.findall(r"`(/cap:alert\[.*?\])`", (repository / "docs" / "public-alerts.md").read_text())
+    queries = re.findall(r"`(/cap:alert\[.*?\])`", (repository / "docs" / "guides" / "public-alerts.md").read_text())
     assert len(queries) == 2
     for query in queries:
         broker = Broker()

@@ -69,7 +69,7 @@ def test_the_navigation_has_every_page_once() -> None:
 
 def test_every_page_is_on_the_first_one() -> None:
     index = (ROOT / "docs" / "index.md").read_text(encoding="utf-8")
-    there = {page.name for page in ROOT.glob("docs/*.md")} - {"index.md"}
+    there = {str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/[a-z]*.md")} - {"index.md"}
     assert {name for name in there if f"({name})" not in index} == set()
 
 

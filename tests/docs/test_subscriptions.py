@@ -1,4 +1,4 @@
-"""The files that docs/subscriptions.md shows hold what the page says."""
+"""The files that docs/reference/subscriptions.md shows hold what the page says."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from sardonyx import Broker
 from sardonyx.cli import main
 
-PAGE = (Path(__file__).parents[2] / "docs" / "subscriptions.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "reference" / "subscriptions.md").read_text()
 BLOCK = re.compile(r"`([\w.]+)`:\n\n```(\w+)\n(.*?)```", re.DOTALL)
 """A file's name at the end of a line, and its content."""
 

@@ -94,11 +94,11 @@ def test_generated_pages_are_fresh(generate: ModuleType) -> None:
 
 def test_every_command_and_setting_is_documented(generate: ModuleType, repository: Path) -> None:
     """The pages are generated; this holds the generator to its word."""
-    cli = (repository / "docs" / "cli.md").read_text()
+    cli = (repository / "docs" / "reference" / "cli.md").read_text()
     names = [name for name, _ in generate.commands(generate.command_line)]
     assert {"sardonyx match", "sardonyx index build", "sardonyx demo"} <= set(names)
     assert all(f"## {name}\n" in cli for name in names)
-    settings = (repository / "docs" / "settings.md").read_text()
+    settings = (repository / "docs" / "reference" / "settings.md").read_text()
     for cls in (generate.Limits, generate.BrokerSettings, generate.XPushSettings):
         for name, _default, _unit, doc in generate.described(cls):
             assert f"| `{name}` |" in settings
@@ -128,6 +128,7 @@ def test_the_changelog_names_this_version(repository: Path) -> None:
 def test_every_statistic_is_described(repository: Path) -> None:
     broker = sardonyx.Broker()
     broker.register("1", "/a")
-    pages = [(repository / "docs" / name).read_text() for name in ("index-at-scale.md", "xpush.md", "joins.md")]
+    folder = repository / "docs" / "internals"
+    pages = [(folder / name).read_text() for name in ("index-at-scale.md", "xpush.md", "joins.md")]
     described = set(re.findall(r"`(\w+)`", "".join(pages)))
     assert set(broker.stats()) - described == set()

@@ -1,4 +1,4 @@
-"""The tables of docs/xquery.md say what queries give."""
+"""The tables of docs/reference/xquery.md say what queries give."""
 
 import re
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from sardonyx import Broker, _core
 from sardonyx.errors import DynamicError, SubscriptionError
 from tests.releases.pages import versions
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs" / "reference"
 
 
 def section(heading: str, page: Path = DOCS / "xquery.md") -> str:

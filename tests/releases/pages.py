@@ -24,7 +24,9 @@ def frozen(release: str, name: str) -> Path:
 
 
 def today(name: str) -> Path:
-    return ROOT / name if name == "README.md" else ROOT / "docs" / name
+    """The page of that name in any folder of docs/; the path does not exist if the page is gone."""
+    top = ROOT / name if name == "README.md" else ROOT / "docs" / name
+    return top if top.exists() else next(ROOT.glob(f"docs/*/{name}"), top)
 
 
 def has_changed(page: Path) -> bool:

@@ -148,7 +148,7 @@ def test_todays_programs_load_no_generators_and_no_large_adapters() -> None:
 
 
 def test_deprecated_names_are_on_the_upgrade_page_only() -> None:
-    """docs/cli.md is the text of every `--help`. Decisions and the changelog are history."""
+    """docs/reference/cli.md is the text of every `--help`. Decisions and the changelog are history."""
     gone = {name for names in NAMES.values() for name, (place, _) in names.items() if place.startswith("compat")}
     words = {name for name in gone if re.search("_|[a-z][A-Z]", name)} - {"dead_letters"}  # not ordinary words
     words |= {"open_broker", "WorkloadError", "SinkError", "from_mapping", "lateness_us", "index_directory"}
@@ -158,5 +158,5 @@ def test_deprecated_names_are_on_the_upgrade_page_only() -> None:
     assert {word for word in words if word not in upgrading.read_text()} == set()
     qualified = [rf"{module}(?:\.| import (?:\w+, )*)(?:{'|'.join(names)})" for module, names in NAMES.items()]
     anywhere = "|".join([*map(re.escape, words), *qualified, '"subscription":', r"jq -r \.(?:document|subscription)"])
-    for page in {ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("docs/*.json")} - {upgrading}:
+    for page in {ROOT / "README.md", *ROOT.glob("docs/**/[a-z]*.md"), *ROOT.glob("docs/*.json")} - {upgrading}:
         assert re.findall(rf"(?<![\w-])(?:{anywhere})(?![\w-])", page.read_text()) == [], page.name

@@ -1,10 +1,10 @@
-"""The examples of docs/routing.md do what the page says."""
+"""The examples of docs/guides/routing.md do what the page says."""
 
 import doctest
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).parents[2] / "docs" / "routing.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "routing.md"
 
 
 def test_examples() -> None:

@@ -1,4 +1,4 @@
-"""The examples of docs/service.md work as they are printed there."""
+"""The examples of docs/guides/service.md work as they are printed there."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.service.process import serving
 
 
 def blocks(repository: Path) -> list[tuple[str, str]]:
-    page = (repository / "docs" / "service.md").read_text()
+    page = (repository / "docs" / "guides" / "service.md").read_text()
     return re.findall(r"```(\w+)\n(.*?)```", page, re.DOTALL)
 
 

@@ -21,7 +21,7 @@ def test_examples_print_what_the_pages_say(tmp_path: Path) -> None:
     """In one process, because each needs a JVM of its own otherwise. Those of releases run where they differ."""
     pages = [
         str(page)
-        for page in [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+        for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
         if "\nfrom pyspark.sql import" in page.read_text()
     ]
     assert len(pages) >= 6

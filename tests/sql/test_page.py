@@ -1,4 +1,4 @@
-"""The example of docs/relational.md works as it is printed there."""
+"""The example of docs/guides/relational.md works as it is printed there."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_ten_minutes(
     repository: Path, postgresql_store: Store, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Every block runs, in the order of the page, and gives what the page shows."""
-    page = (repository / "docs" / "relational.md").read_text()
+    page = (repository / "docs" / "guides" / "relational.md").read_text()
     blocks = re.findall(r"```(\w+)\n(.*?)```|^    sardonyx (relational [^\n]*)$", page, re.DOTALL | re.MULTILINE)
     url = postgresql_store.engine.url.render_as_string(hide_password=False).replace("+psycopg", "")
     printed = ""

@@ -1,4 +1,4 @@
-"""The examples of docs/relational.md in release f61aa92 run unchanged."""
+"""The examples of docs/guides/relational.md in release f61aa92 run unchanged."""
 
 import re
 from pathlib import Path

@@ -27,8 +27,8 @@ def check(
     """Find subscriptions that cannot be registered.
 
     Each has a line with its file, its line there, and the reason. FILE is a file or folder of subscriptions;
-    docs/subscriptions.md describes the formats. All are checked together, to find ids that occur twice. The exit code
-    is 0 if all can be registered, 3 if any is refused, and 2 if a file cannot be read as a whole.
+    docs/reference/subscriptions.md describes the formats. All are checked together, to find ids that occur twice. The
+    exit code is 0 if all can be registered, 3 if any is refused, and 2 if a file cannot be read as a whole.
 
     \b
     Examples:

@@ -77,8 +77,8 @@ def reading_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """The options that say how to read and bound subscriptions."""
     limits = click.option(
         "--limit", "limits", multiple=True, callback=pairs("NAME=VALUE"), metavar="NAME=VALUE",
-        help="Change a limit on documents or queries, such as depth=2000 or doctype=forbid; docs/settings.md lists "
-        "them. May be repeated.",
+        help="Change a limit on documents or queries, such as depth=2000 or doctype=forbid; "
+        "docs/reference/settings.md lists them. May be repeated.",
     )  # fmt: skip
     return naming_options(limits(command))
 

@@ -35,7 +35,7 @@ _END_SECONDS = 10.0
 def route() -> None:
     """Exchange documents between sites, each with its own Kafka, by what their subscribers want.
 
-    SITE is a YAML file that describes one site; docs/routing.md has an example. Needs the extra "kafka": see
+    SITE is a YAML file that describes one site; docs/guides/routing.md has an example. Needs the extra "kafka": see
     docs/install.md.
 
     \b

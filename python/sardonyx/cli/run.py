@@ -114,7 +114,7 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
       sardonyx run --config pipeline.yaml
 
     \b
-    A pipeline as YAML (docs/settings.md has all settings):
+    A pipeline as YAML (docs/reference/settings.md has all settings):
       source: {path: inbox, options: {pathGlobFilter: "*.xml"}}
       subscriptions: alerts.yaml
       sink: {format: delta, path: results}

@@ -16,7 +16,7 @@ DATA = click.option(
 )  # fmt: skip
 CONFIG = click.option(
     "--config", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
-    help="A YAML file of settings; docs/service-settings.md lists them.",
+    help="A YAML file of settings; docs/reference/service-settings.md lists them.",
 )  # fmt: skip
 
 

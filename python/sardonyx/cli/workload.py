@@ -115,8 +115,8 @@ def make(
     """Write documents and subscriptions of a SET into a new folder.
 
     SET is one of `sardonyx workload sets`, or a DTD file, whose documents and queries are then generated.
-    The parameters for --doc and --query are described in docs/workloads.md. All sets but stock and those with joins
-    need lxml, which is in the extra `workloads`.
+    The parameters for --doc and --query are described in docs/reference/workloads.md. All sets but stock and those with
+    joins need lxml, which is in the extra `workloads`.
 
     \b
     Examples:

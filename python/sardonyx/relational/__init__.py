@@ -1,6 +1,6 @@
 """Matching in SQL: subscriptions beside the customer's own tables, in a database that is there anyway.
 
-Needs the extra `relational`. docs/relational.md says when it is worth it.
+Needs the extra `relational`. docs/guides/relational.md says when it is worth it.
 """
 
 from sardonyx.errors import MissingExtraError

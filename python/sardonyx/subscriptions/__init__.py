@@ -1,7 +1,8 @@
 """Subscriptions from tables and files: text, CSV, Excel, JSON, YAML, Parquet, folders of these, and saved indexes.
 
-docs/subscriptions.md describes the formats. Of several subscriptions with one id the last one counts, files in the
-order in which they are named and in folders by path; each of the others is a dead letter that says where both are.
+docs/reference/subscriptions.md describes the formats. Of several subscriptions with one id the last one counts, files
+in the order in which they are named and in folders by path; each of the others is a dead letter that says where both
+are.
 """
 
 import typing

@@ -22,6 +22,6 @@ def examples_of(page: Path) -> str:
 if __name__ == "__main__":
     checkout, folder = Path(sys.argv[1]), FIXTURES / sys.argv[2] / "pages"
     folder.mkdir(parents=True, exist_ok=True)
-    for page in [checkout / "README.md", *checkout.glob("docs/*.md")]:
+    for page in [checkout / "README.md", *checkout.glob("docs/**/[a-z]*.md")]:
         if examples := examples_of(page):
             (folder / page.name).write_text(examples, encoding="utf-8")

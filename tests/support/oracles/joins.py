@@ -1,4 +1,4 @@
-"""Joins by definition: `docs/xscl.md` read word for word, with nested loops over all documents, and libxml2 for paths.
+"""Joins by definition: `docs/reference/xscl.md` as nested loops over all documents, and libxml2 for paths.
 
 Nothing here is clever, keeps state or forgets anything: a `Definition` holds every document and every subscription it
 has heard of, and says at the end which notifications there are and with which batch each was complete.
@@ -287,7 +287,7 @@ class Plan:
 
 
 def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
-    """The table of docs/xscl.md, section "Time"."""
+    """The table of docs/reference/xscl.md, section "Time"."""
     if operator.kind == "JOIN":
         return operator.window_us is None or abs(left_us - right_us) <= operator.window_us
     return right_us > left_us and (operator.window_us is None or right_us - left_us <= operator.window_us)

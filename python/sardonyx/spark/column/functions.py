@@ -79,7 +79,7 @@ class Matcher:
     def __call__(
         self, payload: str | Column, *, document_id: str | Column, stream: str | Column | None = None
     ) -> Column:
-        """A column with the notifications of each document, or its error; docs/spark.md describes its fields.
+        """A column with the notifications of each document, or its error; docs/guides/spark.md describes its fields.
 
         `payload` is binary (the document's own encoding counts) or a string (already decoded). `document_id` is read as
         a string; notification ids depend on it. `stream` is the document's stream, for subscriptions that read only

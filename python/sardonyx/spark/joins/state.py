@@ -102,7 +102,7 @@ class JoinEngine:
         return engine
 
     def stats(self) -> dict[str, int | None]:
-        """The watermark (`watermark_us`, None before the first document), and what is kept; see docs/joins.md."""
+        """The watermark (`watermark_us`, None before the first document) and sizes; see docs/internals/joins.md."""
         return {"watermark_us": self._state.watermark_us, **self._state.stats()}
 
 

@@ -130,7 +130,7 @@ class EachBatch:
 
     @property
     def join_stats(self) -> Mapping[str, int | None]:
-        """What joins keep after the last batch, by the names in docs/joins.md, and their `watermark_us`; else empty."""
+        """Join statistics (docs/internals/joins.md) and `watermark_us` after the last batch; empty without joins."""
         return {} if self._joins is None else self._joins.stats
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
