@@ -16,7 +16,8 @@ FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "service"
 @pytest.mark.parametrize("data", ["data", "restored"])
 def test_the_service_continues(data, tmp_path):
     with tarfile.open(FIXTURE / "service.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # absent before Python 3.11.4
+        archive.extractall(tmp_path)
     if data == "restored":
         restore(settings_of(tmp_path / data), tmp_path / "backup.db")
     found = resume(tmp_path / data, tmp_path / "data" / "key")

@@ -51,7 +51,8 @@ def running() -> Iterator[str]:
         with zipfile.ZipFile(_fetched()) as jar:
             (inner,) = (each for each in jar.namelist() if each.endswith(".txz"))
             with jar.open(inner) as packed, tarfile.open(fileobj=packed, mode="r:xz") as archive:
-                archive.extractall(folder / "server", filter="tar")
+                archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # absent before Python 3.11.4
+                archive.extractall(folder / "server")
         data = folder / "data"
         data.mkdir(mode=0o700)
         account: dict[str, Any] = {}
