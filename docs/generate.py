@@ -1,5 +1,5 @@
 """Writes the pages of docs/ that are made from the code: cli.md, settings.md with its JSON schema, api.md and
-spark-api.md, service-settings.md and http-api.md, the table of fields in subscriptions.md,
+each *-api.md, service-settings.md, the table of fields in subscriptions.md,
 the list of decisions, and the plot of the benchmarks.
 
 python docs/generate.py            write them
@@ -17,6 +17,8 @@ import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from datetime import timedelta
+from functools import partial
+from importlib import import_module
 from pathlib import Path
 from types import ModuleType
 from typing import Any, get_args, get_origin
@@ -76,7 +78,7 @@ Times are `timedelta` in Python. Elsewhere they are seconds, a number with `us`,
 (`1.5 h`), or ISO 8601 (`PT90M`). A setting that is unknown or out of range is refused with `SettingsError`, which says
 its name, its value and what is needed.
 
-Variables of the environment do not tell upper case from lower case; give what does as JSON:
+Names of environment variables are case-insensitive, so give case-sensitive keys as JSON:
 `SARDONYX_JOINS__TIMESTAMPS='{"News": "/rss/channel/item/pubDate"}'`. The log warns of variables that are no settings.
 
 [settings.schema.json](../settings.schema.json) is the JSON schema of all of them, for editors and other programs. In
@@ -253,7 +255,8 @@ def subscriptions_page() -> str:
 
 
 API = """\
-`from sardonyx import ...` offers what this page describes; everything else may change without notice.
+`from sardonyx import ...` offers what this page describes. [Spark](spark-api.md), [store](store-api.md),
+[relational](relational-api.md) and [routing](routing-api.md) have their own pages. Undocumented names may change.
 
 ## Reports, warnings and logs
 
@@ -272,13 +275,11 @@ def api_page() -> str:
     return "\n".join(parts)
 
 
-def spark_api_page() -> str:
-    """docs/reference/spark-api.md."""
-    from sardonyx import spark
-
-    about = "What `from sardonyx.spark import ...` offers; [the guide](../guides/spark.md) shows how to use it."
-    parts = [f"# Spark API\n\n{NOTE}\n{about}\n", *members(spark)]
-    return "\n".join(parts)
+def package_page(package: str, guide: str) -> str:
+    """docs/reference/PACKAGE-api.md."""
+    name = f"sardonyx.{package}"
+    about = f"What `from {name} import ...` offers; [the guide](../guides/{guide}.md) shows how to use it."
+    return "\n".join([f"# {package.capitalize()} API\n\n{NOTE}\n{about}\n", *members(import_module(name))])
 
 
 def members(module: ModuleType) -> Iterator[str]:
@@ -290,15 +291,22 @@ def members(module: ModuleType) -> Iterator[str]:
         yield f"## {name}\n\n{signature(name, value)}{docstring(value)}\n"
         if not inspect.isclass(value) or issubclass(value, Exception):
             continue
-        descriptions = field_descriptions(value) if dataclasses.is_dataclass(value) else {}
+        descriptions = field_descriptions(value) if dataclasses.is_dataclass(value) or issubclass(value, tuple) else {}
         if descriptions:
             yield "\n".join(f"- `{field}`: {text}" for field, text in descriptions.items()) + "\n"
-        for member, function in list(vars(value).items()):
+        for member, function in attributes(value).items():
             target = getattr(function, "__func__", getattr(function, "fget", function))
             if not inspect.isfunction(target) or (member.startswith("_") and member != "__call__"):
                 continue
             called = "" if isinstance(function, property) else signature(f"{name}.{member}", target)
             yield f"### {name}.{member}\n\n{called}{docstring(target)}\n"
+
+
+def attributes(cls: type[Any]) -> dict[str, Any]:
+    """The attributes of a class; for `Store`, also those of its base class, which has no entry of its own."""
+    from sardonyx.store import Store
+
+    return {**(vars(cls.__bases__[0]) if cls is Store else {}), **vars(cls)}
 
 
 def signature(name: str, value: Any) -> str:
@@ -313,8 +321,10 @@ def signature(name: str, value: Any) -> str:
         if parameter.kind is kinds[1] and "*" not in "".join(part[0] for part in parts):
             parts.append("*")
         star = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, "")
-        kind = "" if parameter.annotation is inspect.Parameter.empty else f": {parameter.annotation}"
+        annotation = getattr(parameter.annotation, "__forward_arg__", parameter.annotation)
+        kind = "" if annotation is inspect.Parameter.empty else f": {annotation}"
         default = "" if parameter.default is inspect.Parameter.empty else f" = {parameter.default!r}"
+        default = re.sub(r"<class '(.+)'>", r"\1", default)
         parts.append(f"{star}{parameter.name}{kind}{default}")
     whole = f"{name}({', '.join(parts)})"
     if len(whole) > 100:
@@ -351,8 +361,7 @@ def fenced(text: str) -> str:
 
 
 DECISIONS = """\
-What was decided while Sardonyx was built, and why: what was measured, and what was tried and dropped. For people who
-want to change it.
+Design decisions, with their reasons and the rejected alternatives.
 """
 
 
@@ -402,7 +411,10 @@ PAGES = {
     "reference/http-api.md": http_api_page,
     "reference/subscriptions.md": subscriptions_page,
     "reference/api.md": api_page,
-    "reference/spark-api.md": spark_api_page,
+    "reference/spark-api.md": partial(package_page, "spark", guide="spark"),
+    "reference/store-api.md": partial(package_page, "store", guide="relational"),
+    "reference/relational-api.md": partial(package_page, "relational", guide="relational"),
+    "reference/routing-api.md": partial(package_page, "routing", guide="routing"),
     "decisions/index.md": decisions_page,
     "images/benchmarks.svg": benchmark_plot,
 }

@@ -613,7 +613,7 @@ class Broker(OldBroker):
             return dict(self._index.transformation_groups(payload, stream))
 
     def save(self, path: str | os.PathLike[str]) -> str:
-        """Write all subscriptions to one file, as a whole or not at all; returns the hash of its content.
+        """Write all subscriptions to one file, atomically; returns the hash of its content.
 
         >>> import tempfile, pathlib
         >>> broker = Broker()

@@ -13,6 +13,9 @@ ROOT = Path(__file__).parents[2]
 ELSEWHERE = {
     "api.md": "made from docstrings, which run as doctests",
     "spark-api.md": "the same",
+    "store-api.md": "the same",
+    "relational-api.md": "the same",
+    "routing-api.md": "the same",
     "relational.md": "tests/sql/test_page.py",
     "routing.md": "needs Kafka",
     "service.md": "tests/service/test_page.py",

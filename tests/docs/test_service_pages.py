@@ -8,8 +8,8 @@ from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
 
 
-def block(page: Path, language: str) -> str:
-    found = re.search(rf"```{language}\n(.*?)```", page.read_text(), re.DOTALL)
+def block(page: Path, language: str, heading: str = "") -> str:
+    found = re.search(rf"{heading}.*?```{language}\n(.*?)```", page.read_text(), re.DOTALL)
     assert found is not None
     return found[1]
 
@@ -22,9 +22,9 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
 
 
 def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path) -> None:
-    page = repository / "docs" / "guides" / "profiles.md"
+    page = repository / "docs" / "guides" / "sources.md"
     (tmp_path / "samples").mkdir()
-    (tmp_path / "profile.yaml").write_text(block(page, "yaml"))
+    (tmp_path / "profile.yaml").write_text(block(page, "yaml", "# Add a format"))
     (tmp_path / "samples" / "pallet.xml").write_text(block(page, "xml"))
     profile = Profile.load(tmp_path)
     facts = profile.facts(profile.sample("pallet.xml"))
@@ -35,7 +35,7 @@ def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path)
 
 
 def test_every_profile_is_in_the_table(repository: Path) -> None:
-    text = (repository / "docs" / "guides" / "profiles.md").read_text()
+    text = (repository / "docs" / "guides" / "sources.md").read_text()
     assert all(f"`{name}`" in text for name in Profile.names())
 
 

@@ -37,6 +37,14 @@ def test_architecture_names_files_that_exist(repository: Path) -> None:
     assert missing == []
 
 
+def test_the_table_of_papers_names_modules_that_exist(repository: Path) -> None:
+    table = (repository / "docs" / "internals" / "papers.md").read_text().partition("\n|")[2]
+    named = re.findall(r"`(\w+/[\w./]+)`", table)
+    assert len(named) > 25
+    roots = (repository / "rust", repository / "python" / "sardonyx")
+    assert [name for name in named if not any((root / name).exists() for root in roots)] == []
+
+
 def test_make_targets_named_in_pages_exist(repository: Path) -> None:
     makefile = (repository / "Makefile").read_text()
     targets = set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))

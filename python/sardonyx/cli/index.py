@@ -56,8 +56,7 @@ def build(
     """Compile subscriptions into one file, which -s of every command takes.
 
     Refused subscriptions are reported and left out, and the exit code is then 3. If you add subscriptions to a saved
-    index, they replace those with the same ids, and a warning says how many. The file is replaced as a whole or not at
-    all.
+    index, they replace those with the same ids, and a warning says how many. The file is replaced atomically.
 
     \b
     Examples:

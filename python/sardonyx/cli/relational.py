@@ -192,7 +192,7 @@ def unregister(store: str, schema: str | None, subscription_ids: tuple[str, ...]
 @STORE
 @SCHEMA
 def match_waiting(store: str, schema: str | None) -> None:
-    """Make the notifications that may wait, as soon as the first of them is due.
+    """Make delayed notifications, as soon as the first of them is due.
 
     Run it again and again, by cron for example: it does nothing before. A PostgreSQL that matches by itself can
     do it, too: SELECT match_waiting().

@@ -211,7 +211,7 @@ class MatchingTables:
 def update(store: Store, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:
     """Bring the tables of matching in a store's own database up to date; returns the version of the store.
 
-    A `Matcher` does it by itself. Where PostgreSQL matches alone, this has to follow every change of the subscriptions.
+    A `Matcher` does it by itself. With in-database matching, this has to follow every change of the subscriptions.
     Raises `Busy` if other transactions block it for more than `patience` seconds. Thread-safe.
     """
     connection = connected(store)

@@ -62,7 +62,7 @@ class Partitions:
 
     @classmethod
     def of(cls, subscriptions: pa.Table, count: int, most_paths: int = 10) -> Partitions:
-        """Partitions for a population: those paths that cover most of it, and partitions by how much each covers.
+        """Partition a subscription set: the paths that cover most of it, and partitions by how much each covers.
 
         `subscriptions` has the columns of `tabular.SCHEMA`. Raises `ValueError` for less than two partitions.
         """

@@ -15,7 +15,7 @@ class Sites:
     """Sites and the links between them, which carry documents both ways.
 
     Every site has a tree of its own, on which its documents reach all others: so each site gets a document once, also
-    where links form circles (section 3 of the paper on ONYX). The trees follow from the links alone, and all sites
+    where links form cycles (section 3 of the paper on ONYX). The trees follow from the links alone, and all sites
     find the same ones.
 
     >>> sites = Sites([("paris", "london"), ("london", "oslo"), ("oslo", "paris")])

@@ -110,7 +110,7 @@ class Database:
                 yield connection
 
     def checkpoint(self) -> None:
-        """Move what was written from SQLite's log into the database, so that no writer has to; PostgreSQL does that.
+        """Run a WAL checkpoint on SQLite, so that no writer has to; does nothing on PostgreSQL.
 
         Call it every second or so while much is written.
         """
@@ -134,7 +134,7 @@ class Database:
                 move()
 
     def reusable_bytes(self) -> int:
-        """Room that deleted rows left in the file of SQLite; of PostgreSQL nobody knows it, so 0."""
+        """The size of the free pages in SQLite's file; 0 on PostgreSQL."""
         if self.engine.dialect.name != "sqlite":
             return 0
         with self.reading() as connection:
