@@ -151,6 +151,7 @@ def test_deprecated_names_are_on_the_upgrade_page_only() -> None:
     """docs/reference/cli.md is the text of every `--help`. Decisions and the changelog are history."""
     gone = {name for names in NAMES.values() for name, (place, _) in names.items() if place.startswith("compat")}
     words = {name for name in gone if re.search("_|[a-z][A-Z]", name)} - {"dead_letters"}  # not ordinary words
+    words -= {"read_documents"}  # current in `sardonyx`; the deprecated one of `sardonyx.spark` is in `qualified`
     words |= {"open_broker", "WorkloadError", "SinkError", "from_mapping", "lateness_us", "index_directory"}
     words |= {"--id", "--source-kind", "--sink-kind", "broker.ids()", "report.rejected", "report.seconds"}
     words |= {"sardonyx.config", "spark.versions", "sardonyx.joins.reference", "benchmarks.workloads"}
