@@ -1,4 +1,4 @@
-//! The element constructor of a join (docs/xscl.md): XQuery over variables that the join binds.
+//! The element constructor of a join (docs/reference/xscl.md): XQuery over variables that the join binds.
 //!
 //! Which variables these are is known only after the constructor, where the blocks are. So it is read twice: once to
 //! find where it ends and what it uses, once with these as its first variables.

@@ -1,4 +1,4 @@
-//! XQuery: the parser of the subset that transformations are written in (docs/xquery.md is the contract).
+//! XQuery: the parser of the subset that transformations are written in (docs/reference/xquery.md).
 
 pub mod ast;
 mod constructors;

@@ -1,4 +1,4 @@
-//! XSCL: the parser of joins (docs/xscl.md is the contract).
+//! XSCL: the parser of joins (docs/reference/xscl.md is the contract).
 //!
 //! The `lexer` splits what follows `SELECT` into tokens, the `parser` reads clauses, `patterns` the blocks, `operators`
 //! the equalities and `window` the windows. Pieces of XPath are given to the XPath parser, the constructor to that of

@@ -1,4 +1,4 @@
-//! What a query asks a document for: it decides who is told of the result (docs/transformations.md, "The result").
+//! What a query asks a document for: it decides who is told of the result (docs/internals/transformations.md).
 
 use crate::xquery::ast::{Expr, Part};
 
