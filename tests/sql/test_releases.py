@@ -17,9 +17,11 @@ import psycopg
 import pytest
 
 from sardonyx import Document
+from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
 from sardonyx.store import Store, match_waiting
+from sardonyx.store.db import schema
 from sardonyx.store.db.database import has_extras
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
@@ -114,6 +116,37 @@ def test_postgresql_goes_on_from_every_position(installed: str, reinstalls: bool
         for read, position in enumerate(positions, 1):
             heard = [each.notification_id for _, each in listen(store, Position(*position), timeout=0)]
             assert sorted(heard) == sorted([*ids[read:], *new])
+
+
+@pytest.mark.parametrize("statement", [insert("open"), "TABLE store"], ids=["writer", "reader"])
+def test_a_waiting_upgrade_lets_the_application_write(installed: str, statement: str) -> None:
+    waiting = "SELECT 1 FROM pg_locks WHERE pg_backend_pid() = ANY(pg_blocking_pids(pid))"
+    with ThreadPoolExecutor(1) as pool, psycopg.connect(installed) as slow:
+        slow.execute(statement)
+        opening = pool.submit(Store, installed)
+        while not slow.execute(waiting).fetchall():
+            assert not opening.done()
+        sql(installed, "SET lock_timeout = '10s'", insert("meanwhile"))
+    with opening.result() as store:
+        assert has_extras(store.engine)
+        assert "big" in notified(store)["meanwhile"]
+
+
+def test_an_upgrade_is_postponed_while_tables_stay_locked(
+    installed: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(schema, "_ATTEMPTS", 1)
+    with psycopg.connect(installed) as slow:
+        slow.execute("TABLE store")
+        with Store(installed) as store:
+            store.publish([Document("meanwhile", ORDER, "shop")], store.broker())
+            with pytest.raises(SettingsError, match="not upgraded"):
+                install(store)
+        with pytest.raises(SettingsError, match="postponed"):
+            make(tmp_path, store=installed)
+    with Store(installed) as store:
+        assert has_extras(store.engine)
+        assert "big" in notified(store)["meanwhile"]
 
 
 def test_a_role_that_may_not_migrate(installed: str) -> None:

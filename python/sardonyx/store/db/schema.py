@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -31,7 +33,14 @@ _OLDEST_USABLE = "0005"
 """From this revision on `Store` works without an upgrade; the service does not."""
 _POSTPONED = ("42501", "25006", "55P03", "SQLITE_READONLY")
 """Error codes: insufficient privilege, read-only transaction, lock not available, read-only file."""
+_LOCK_CONFLICTS = ("55P03", "40P01")
+"""Error codes: lock not available, deadlock."""
+_LOCK_TIMEOUT = "200ms"
+"""Well below the default `deadlock_timeout`, so that the upgrade yields before another transaction is aborted."""
+_ATTEMPTS = 20
+_PAUSE_SECONDS = 0.8
 
+_log = logging.getLogger("sardonyx")
 _alembic = threading.Lock()
 """`alembic.op` is global."""
 
@@ -83,7 +92,7 @@ def locate(engine: sa.Engine, schema: str | None) -> Namespace:
 def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bool:
     """Create the tables, or upgrade those of an earlier release; a current store is only read.
 
-    Returns False if this role may not upgrade the store, but `Store` can work on it as it is.
+    Returns False if this role may not upgrade the store or its tables stay locked, but `Store` can work on it as it is.
     Raises `SettingsError`, before writing, if one of their names is in use or the store is of a later release.
     """
     namespace = namespace or locate(connection.engine, None)
@@ -109,7 +118,10 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
         raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
     if revision != known[-1] and (revision is None or _revisions(catalog, VERSION_TABLE)):
         with _if_permitted(connection, revision):
-            _upgrade(connection, namespace.schema if is_postgresql else None, revision)
+            if is_postgresql and revision is not None:
+                _upgrade_in_attempts(connection, catalog, revision)
+            else:
+                _upgrade(connection, namespace.schema if is_postgresql else None, revision)
             revision = known[-1]
     return revision == known[-1]
 
@@ -173,6 +185,26 @@ def _take_over_version(connection: sa.Connection, catalog: Catalog) -> str:
         for statement in statements:
             catalog.execute(statement)
     return revision
+
+
+def _upgrade_in_attempts(connection: sa.Connection, catalog: Catalog, revision: str) -> None:
+    """While DDL waits for a lock, other statements on that table queue behind it, so it waits only briefly."""
+    for attempt in range(1, _ATTEMPTS + 1):
+        try:
+            with connection.begin_nested():  # its rollback releases the locks
+                catalog.execute(f"SET LOCAL lock_timeout = '{_LOCK_TIMEOUT}'")
+                _upgrade(connection, catalog.namespace.schema, revision)
+                catalog.execute("SET LOCAL lock_timeout = DEFAULT")
+            return
+        except sa.exc.DBAPIError as error:
+            if getattr(error.orig, "sqlstate", None) not in _LOCK_CONFLICTS:
+                raise
+            if attempt == _ATTEMPTS:
+                _log.warning("the store's tables stay locked; its upgrade is postponed until it is opened again")
+                raise
+            if attempt == 1:
+                _log.warning("the upgrade of the store waits for transactions on its tables; see pg_stat_activity")
+        time.sleep(_PAUSE_SECONDS)
 
 
 def _upgrade(connection: sa.Connection, schema: str | None, revision: str | None) -> None:
