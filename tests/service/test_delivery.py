@@ -113,14 +113,15 @@ def test_requests_are_signed(opened: Open) -> None:
     asyncio.run(run())
 
 
-def test_an_endpoint_says_when_to_come_back(opened: Open) -> None:
+@pytest.mark.parametrize("form", ["7200", "%a, %d %b %Y %T GMT", "%A, %d-%b-%y %T GMT", "%a %b %e %T %Y"])
+def test_an_endpoint_says_when_to_come_back(opened: Open, form: str) -> None:
     """`Retry-After` is obeyed."""
 
     async def run() -> None:
         clock = SimulatedClock()
         async with opened(clock) as service, receiving() as receiver:
             await subscribed(service, "e", receiver)
-            receiver.behave = answers(429, **{"Retry-After": "7200"})
+            receiver.behave = answers(429, **{"Retry-After": (clock.now() + timedelta(hours=2)).strftime(form)})
             await publish(service, 0, 1)
             await soon(lambda: len(receiver.requests) == 1)
             await soon(lambda: (state := service.endpoint("e")) is not None and state.due_at is not None)

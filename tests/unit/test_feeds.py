@@ -221,6 +221,14 @@ def test_counters_are_no_edits(element, is_counter):
         (atom("<title>&lt;b>Tags&lt;/b></title><summary>S</summary><content>C</content>"), ("<b>Tags</b>", "S", None)),
         (atom("<content type='xhtml'><div><p>A</p><p>&lt;B></p></div></content>"), (None, "A\n<B>", None)),
         (atom("<content type='text/html' mode='base64'>PGI+QTwvYj4=</content>", namespace=OLD_ATOM), (None, "A", None)),
+        (atom("<content type='Text/HTML'>&lt;b>A&lt;/b></content>"), (None, "A", None)),
+        (
+            (
+                f"<r:RDF xmlns:r='{formats.EXTENSIONS['rdf']}' xmlns='http://channel.netscape.com/rdf/simple/0.9/'>"
+                "<channel/><item><title>A</title></item></r:RDF>"
+            ),
+            ("A", None, None),
+        ),
         (atom("<link rel='edit' href='e'/><link href='a'/>"), (None, None, "https://a.example/news/a")),
         (atom("<link xml:base='y/' href='a'/>", attributes="xml:base='/x/'"), (None, None, "https://a.example/x/y/a")),
         (

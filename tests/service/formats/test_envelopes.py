@@ -30,6 +30,17 @@ def test_contents_are_cut_out_unchanged(encoding: str, version: str) -> None:
     assert Profile.load("cap").unwrap(payload) == [each.encode() for each in alerts]
 
 
+def test_edxl_2_has_its_own_element_names(driver: Driver) -> None:
+    driver.subscribe("alerts", "/cap:alert")
+    published = driver.post(
+        "<edxlDistribution xmlns='urn:oasis:names:tc:emergency:EDXL:DE:2.0'><content><contentObject><contentXML>"
+        f"<embeddedXMLContent>{alert('a')}</embeddedXMLContent></contentXML></contentObject><contentObject>"
+        "<otherContent><mimeType>image/png</mimeType></otherContent></contentObject></content></edxlDistribution>"
+    )
+    assert [each.warning is not None for each in published] == [False, True]
+    assert driver.received("alerts") == ["a"]
+
+
 def test_each_alert_has_its_own_area_and_other_content_is_reported(driver: Driver) -> None:
     driver.subscribe("here", "/cap:alert[cap:status = 'Actual']", HERE)
     published = driver.post(edxl(alert("near", NEAR), alert("far", FAR), "<beds xmlns='urn:b'/>"), edxl())

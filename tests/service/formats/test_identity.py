@@ -43,6 +43,13 @@ def test_equal_numbers(driver: Driver, stream: str, name: str, first: str, secon
     assert len(driver.service.documents()) == 2
 
 
+@pytest.mark.parametrize("part", ["Rpt", "Stmt", "Ntfctn"])
+def test_pages_that_are_numbered_outside_the_group_header(driver: Driver, part: str) -> None:
+    page = statement().replace("<Acct>", "<StmtPgntn><PgNb>{}</PgNb></StmtPgntn><Acct>").replace("Stmt", part)
+    published = driver.post(page.format(1), page.format(2), stream="camt")
+    assert [(each.number, each.refused) for each in published] == [(1, None), (2, None)]
+
+
 def test_the_longer_id_outlives_the_short_one(driver: Driver) -> None:
     driver.post(alert("1"), alert("1", sender="other"))
     with driver.service.store.writing() as connection:

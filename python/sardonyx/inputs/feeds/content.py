@@ -77,7 +77,7 @@ def _text(feed: ParsedFeed, xpath: str, step: str) -> str:
         return text if "<![CDATA[" in markup else plain_text(markup)
     if not step.startswith("atom:"):
         return plain_text(text) if _LOOKS_LIKE_HTML.search(text) else text
-    media_type = evaluate(feed.document, "string(@type)", xpath)
+    media_type = evaluate(feed.document, "string(@type)", xpath).lower()
     if "/" in media_type and not re.search("text/|xml", media_type):
         return ""
     if evaluate(feed.document, "@mode = 'base64'", xpath):

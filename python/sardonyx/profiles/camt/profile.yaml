@@ -16,6 +16,7 @@ document:
   qualifiers:
     # The pages of one message may share its id.
     - //camt:GrpHdr/camt:MsgPgntn/camt:PgNb
+    - //camt:RptPgntn/camt:PgNb | //camt:StmtPgntn/camt:PgNb | //camt:NtfctnPgntn/camt:PgNb
     # Without an IBAN, an account number is unique only within its bank.
     - //camt:Acct[not(camt:Id/camt:IBAN)]/camt:Svcr//*[self::camt:BIC or self::camt:BICFI or self::camt:MmbId]
   time: //camt:GrpHdr/camt:CreDtTm

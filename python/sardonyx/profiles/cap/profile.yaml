@@ -27,7 +27,12 @@ document:
 envelopes:
   - root: EDXLDistribution
     namespace: urn:oasis:names:tc:emergency:EDXL:DE:*
-    documents: //env:embeddedXMLContent/* | //env:EmbeddedXMLContent/* | //env:nonXMLContent | //env:OtherContent
+    documents: &contents >-
+      //env:embeddedXMLContent/* | //env:EmbeddedXMLContent/*
+      | //env:nonXMLContent | //env:otherContent | //env:OtherContent
+  - root: edxlDistribution  # as the schema of 2.0 spells it
+    namespace: urn:oasis:names:tc:emergency:EDXL:DE:*
+    documents: *contents
   - root: feed
     namespace: http://www.w3.org/2005/Atom
     documents: >-

@@ -8,6 +8,7 @@ namespaces:
     - ""
     - http://purl.org/rss/1.0/
     - http://my.netscape.com/rdf/simple/0.9/
+    - http://channel.netscape.com/rdf/simple/0.9/
     - http://purl.org/net/rss1.1#
     - http://backend.userland.com/rss2
     - http://blogs.law.harvard.edu/tech/rss

@@ -17,6 +17,7 @@ import aiohttp
 from pydantic_core import to_json
 from standardwebhooks import Webhook
 
+from sardonyx.model import in_utc
 from sardonyx.service import outgoing
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.limiter import Limiter
@@ -177,7 +178,10 @@ def _wait(value: str | None, now: datetime) -> timedelta | None:
     if value is None:
         return None
     try:
-        wait = timedelta(seconds=int(value)) if value.strip().isdecimal() else parsedate_to_datetime(value) - now
+        if value.strip().isdecimal():
+            wait = timedelta(seconds=int(value))
+        else:
+            wait = in_utc(parsedate_to_datetime(value)) - now  # the asctime format names no zone
     except (ValueError, OverflowError, TypeError):
         return None
     return min(max(wait, timedelta()), timedelta(days=1))
