@@ -31,7 +31,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("inn/*.xml", "q.txt", "out", "the source inn/*.xml is a pattern for files below inn, which is no folder"),
         ("in", "nowhere.txt", "out", "nowhere.txt: [Errno 2] No such file or directory"),
         ("in", "nowhere", "out", "No such file or directory"),
-        ("in", "broken.yaml", "out", "broken.yaml: while parsing"),
+        ("in", "broken.yaml", "out", "broken.yaml:2: not valid YAML"),
         ("in", "in", "out", "in: the folder holds no subscription file"),
         ("in", "q.txt", "q.txt", "the sink q.txt cannot be a folder"),
         ("in", "q.txt", "q.txt/out", "the sink q.txt/out cannot be a folder"),

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from sardonyx.relational import Matcher
-from sardonyx.store import Store, store
+from sardonyx.store import Store, changes
 
 DOCUMENTS = [f"<stock><symbol>S{number}</symbol><price>5000</price><volume>10</volume></stock>" for number in range(9)]
 
@@ -37,7 +37,7 @@ def matched(url: str | None, database: str, megabytes: str) -> list[list[str]]:
 
 def main(url: str, database: str, megabytes: str, part: str) -> None:
     """Match, after all libraries were loaded and used once."""
-    store._ROWS = int(part)
+    changes.ROWS = int(part)
     matched(None, database and "duckdb", megabytes)
     Path("/proc/self/clear_refs").write_text("5")
     before = resident("VmRSS")

@@ -29,7 +29,7 @@ from sardonyx.system import folders
 if TYPE_CHECKING:
     from sardonyx.profiles import Profile
 
-SOURCES = click.Path(exists=True, path_type=Path)
+SOURCES = click.Path(exists=True, readable=False, path_type=Path)  # the reader reports what it cannot open
 """An option for files or folders of subscriptions."""
 
 _SHOWN_LETTERS = 200

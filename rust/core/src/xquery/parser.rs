@@ -162,7 +162,7 @@ impl<'t> Parser<'t> {
     }
 
     pub(super) fn unsupported(&self, feature: &str, offset: usize) -> XQueryError {
-        let message = format!("{feature}: not in the subset of XQuery that is available (docs/xquery.md)");
+        let message = format!("{feature}: not in the subset of XQuery that is available (docs/reference/xquery.md)");
         self.error_at(XQueryErrorKind::Unsupported, message, offset)
     }
 
