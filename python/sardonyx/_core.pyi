@@ -161,6 +161,8 @@ class Index:
         """The fields of a subscription but its id; the query of a filter as canonical text."""
     def never_matching(self, subscription_ids: Any) -> list[tuple[int, str]]:
         """Of the filters with these ids (an Arrow string array) those that no document can satisfy: row, and why."""
+    def published_stream(self, subscription_id: str) -> str | None:
+        """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def ids(self) -> Any:
         """Arrow array (capsule interface) of the live subscription ids."""
     def compact(self) -> None:

@@ -257,11 +257,17 @@ class Service(Queries):
         return self._free
 
     def register(
-        self, subscription: Subscription, wishes: Wishes | None = None, delay: timedelta | None = None
+        self,
+        subscription: Subscription,
+        wishes: Wishes | None = None,
+        delay: timedelta | None = None,
+        *,
+        may_publish: bool = True,
     ) -> Registered:
         """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
 
-        Raises `SubscriptionError` with line and column. Warns of a filter that no stored document matches.
+        Raises `SubscriptionError` with line and column. Warns of a filter that no stored document matches. A join
+        with `PUBLISH` is refused unless `may_publish`, and always if it names the stream `notices`.
         """
         subscription = self.population.complete(subscription)
         known = self.subscription(subscription.subscription_id)
@@ -269,7 +275,7 @@ class Service(Queries):
             return Registered(subscription.subscription_id, self.population.index.version, is_new=False)
         if known is not None and known.delay_seconds is not None and delay is None:
             self._delayed(catch_up)  # or the next publisher would wait for that
-        report = self._registration(wishes, delay).run([subscription])
+        report = self._registration(wishes, delay, may_publish).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
         self._refresh()
@@ -302,24 +308,34 @@ class Service(Queries):
         defaults: Defaults | None = None,
         *,
         max_refused: int | None = None,
+        may_publish: bool = True,
     ) -> RegisterReport:
         """Register many subscriptions, from everything that `Broker.register_many` takes; publishing goes on meanwhile.
 
         Those that are refused are in the report, and stop nothing, unless they are more than `max_refused`: that
         raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
+        `may_publish` is that of `register`.
         """
         if isinstance(subscriptions, str | os.PathLike):
             subscriptions = with_options(read(subscriptions, defaults, for_service=True))
-        report = self._registration(wishes, delay).run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
+        report = self._registration(wishes, delay, may_publish).run(
+            subscriptions, defaults, _PART_ROWS, max_refused=max_refused
+        )
         self._refresh()
         return replace(report, warnings=(*report.warnings, *self.population.update_database()))
 
-    def _registration(self, wishes: Wishes | None, delay: timedelta | None) -> Registration:
+    def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
+        def publish_refusal(stream: str) -> str | None:
+            if stream == NOTICES:
+                return f"only the service publishes to the stream {NOTICES!r}; take another name"
+            return None if may_publish else f"PUBLISH {stream} needs an API key that also has the scope 'publish'"
+
         policy = RegistrationPolicy(
             lambda: Broker(self.settings.broker).index,
             checks_references=True,
             row_options=True,
             check_area=read_area,
+            publish_refusal=publish_refusal,
             stream_warning=self.intake.stream_warning,
             namespaces={name: profile.prefixes for name in self.settings.streams if (profile := self.profile(name))},
         )

@@ -78,6 +78,8 @@ class RegistrationPolicy:
     """By stream, the prefixes of subscriptions that bring none, given their language."""
     stream_warning: Callable[[str | None, bool], str | None] | None = None
     """What may be wrong with subscribing to a stream, given whether the subscription has an area."""
+    publish_refusal: Callable[[str], str | None] | None = None
+    """Why a join must not `PUBLISH` to a stream, if it must not."""
 
 
 class Registration:
@@ -156,7 +158,7 @@ class Registration:
         batch = tabular.from_table(given.table, None, given.locate)
         table = self._complete(batch.table, given.table)
         ids, index = table["subscription_id"], self._policy.judge()
-        errors = dict(self._invalid_fields(table)) | dict(_compile(index, table))
+        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, table))
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
         for row, error in errors.items():
@@ -202,6 +204,21 @@ class Registration:
                     self._policy.check_area(area)
             except InvalidFieldError as error:
                 yield row, error.with_traceback(None)
+
+    def _forbidden_joins(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        refusal, is_join = self._policy.publish_refusal, pc.equal(table["language"], "xscl")
+        if refusal is None or not pc.any(is_join).as_py():
+            return
+        may_publish = pc.and_(is_join, pc.match_substring(table["query"], "publish", ignore_case=True))
+        index = self._policy.judge()
+        # One at a time: of rows with the same id, any may be the one that is written.
+        for row in pc.indices_nonzero(may_publish.combine_chunks()).to_pylist():
+            if not list(_compile(index, table.slice(row, 1))):
+                name = table["subscription_id"][row].as_py()
+                stream = index.published_stream(name)
+                index.unregister([name])
+                if stream is not None and (reason := refusal(stream)):
+                    yield row, InvalidFieldError(reason)
 
     def _refuse(self, batch: SubscriptionBatch, row: int, error: SardonyxError) -> None:
         name = batch.table["subscription_id"][row].as_py()

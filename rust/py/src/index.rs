@@ -292,6 +292,13 @@ impl Index {
         })
     }
 
+    fn published_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {
+        work(py, || {
+            let view = self.subscriptions.view();
+            Ok(view.joins.find(subscription_id).and_then(|join| join.publish.as_deref().map(str::to_owned)))
+        })
+    }
+
     fn ids(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let ids = work(py, || Ok(self.subscriptions.view().ids().map(Some).collect::<StringArray>()))?;
         to_pyarrow(py, &ids)

@@ -23,6 +23,7 @@ from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Delivery
+from sardonyx.store.keys import Key
 from sardonyx.store.records import StoredSubscription
 from sardonyx.subscriptions.columnar import read_arrow_stream
 from sardonyx.subscriptions.columns import SERVICE_FIELDS
@@ -86,7 +87,7 @@ def router(service: Service) -> APIRouter:
                 is_large = path.stat().st_size > _SMALL_BYTES
                 async with large if is_large else small:
                     try:
-                        report = await run_in_threadpool(_register, service, path, options, endpoint)
+                        report = await run_in_threadpool(_register, service, path, options, endpoint, request.state.key)
                     finally:
                         if is_large:
                             await run_in_threadpool(release_memory)
@@ -159,12 +160,13 @@ async def _receive(request: Request, path: Path, settings: ServiceSettings) -> F
     return limits
 
 
-def _register(service: Service, path: Path, options: ReadOptions, endpoint: str | None) -> RegisterReport:
+def _register(service: Service, path: Path, options: ReadOptions, endpoint: str | None, key: Key) -> RegisterReport:
     batches = read_file(READERS.get(path.suffix, read_arrow_stream), path, options)
     return service.register_many(
         with_options(batches),
         Delivery(endpoint=endpoint),
         max_refused=service.settings.limits.import_refusals,
+        may_publish=key.allows("publish"),
     )
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Path, Query, Response
+from fastapi import APIRouter, Path, Query, Request, Response
 
 from sardonyx.service.api import bulk
 from sardonyx.service.api.models import Number, RegisteredState, SubscriptionFields, SubscriptionState
@@ -25,13 +25,14 @@ def router(service: Service) -> APIRouter:
         response_model=RegisteredState,
         responses={**documented(), 201: {"model": RegisteredState, "description": "It is new"}},
     )
-    def register(subscription_id: Name, fields: SubscriptionFields, response: Response) -> Any:
+    def register(subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response) -> Any:
         """Register a subscription, or replace the one of this id.
 
         Documents that are published after the answer are matched with it. A query that is refused is a problem with
         line and column. `warnings` says if no stored document would have matched.
         """
-        made = service.register(fields.subscription(subscription_id), fields.wishes(), fields.delay)
+        subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
+        made = service.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish)
         response.status_code = 201 if made.is_new else 200
         return {"subscription_id": made.subscription_id, "version": made.version, "warnings": made.warnings}
 
