@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from unittest.mock import Mock
 
 import pyarrow as pa
 import pytest
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from sardonyx import Broker, BrokerSettings
 from sardonyx.routing import Arrival, Interests, Record, Router, Sites
-from sardonyx.routing.kafka.outbox import route
+from sardonyx.routing.kafka.outbox import committed, route
 from sardonyx.routing.records import Received
 from sardonyx.settings import Limits
 
@@ -83,3 +85,12 @@ def test_records_of_no_year() -> None:
     one = Received(b"1", b"<a/>", None, 0, 7, 10**18)
     (record,) = route(Router("a", Sites([("a", "b")]), Broker()), [one], {})
     assert "timestamp" not in dict(record.headers)
+
+
+def test_committed_offsets_wait_for_a_moving_coordinator_only():
+    moving = KafkaException(KafkaError(KafkaError.NOT_COORDINATOR))
+    denied = KafkaException(KafkaError(KafkaError.GROUP_AUTHORIZATION_FAILED))
+    reader = Mock(**{"committed.side_effect": [moving, [TopicPartition("t", 0, 7)], denied]})
+    assert committed(reader, "t", [0])[0].offset == 7
+    with pytest.raises(KafkaException, match="AUTHORIZATION"):
+        committed(reader, "t", [0])

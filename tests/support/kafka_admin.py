@@ -29,6 +29,7 @@ from confluent_kafka.admin import (
     NewTopic,
 )
 
+from sardonyx.routing.kafka.outbox import committed
 from tests.support.servers import kafka
 
 PATIENCE_S = 240
@@ -130,7 +131,7 @@ class Administrator:
 
     def commit(self, group: str, places: list[TopicPartition]) -> None:
         with closing(Consumer({**self.cluster, "group.id": group})) as member:
-            member.committed([TopicPartition(places[0].topic, 0)], 60)  # waits for the coordinator
+            committed(member, places[0].topic, [0])  # waits for the coordinator
             assert not any(place.error for place in member.commit(offsets=places, asynchronous=False))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
@@ -26,6 +27,12 @@ AT_ONCE_RECORDS = 100_000
 
 SHOWN = 1_000
 """Characters that are left of each text in a dead letter that would be too large."""
+
+_COORDINATOR_MOVING = (
+    KafkaError.NOT_COORDINATOR,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+)
 
 
 def route(router: Router, received: Iterable[Received], sources: Mapping[str, Mapping[str, Any]]) -> list[Record]:
@@ -54,16 +61,23 @@ def next_size(before: int, records: int) -> int:
 
 
 def committed(reader: Consumer, topic: str, partitions: Iterable[int]) -> dict[int, TopicPartition]:
-    """What the group of a consumer has committed; waits for transactions that are not decided yet.
+    """What the group of a consumer has committed; waits for open transactions, and for the group coordinator.
 
     Raises `KafkaException`.
     """
     places = [TopicPartition(topic, number) for number in partitions]
-    found = reader.committed(places, clients.WAIT_S) if places else []
-    for place in found:
-        if place.error is not None:
-            raise KafkaException(place.error)
-    return {place.partition: place for place in found}
+    deadline = time.monotonic() + clients.WAIT_S
+    while True:
+        try:
+            found = reader.committed(places, clients.WAIT_S) if places else []
+            for place in found:
+                if place.error is not None:
+                    raise KafkaException(place.error)
+            return {place.partition: place for place in found}
+        except KafkaException as error:
+            if error.args[0].code() not in _COORDINATOR_MOVING or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
 
 
 class Outbox:
