@@ -16,7 +16,9 @@ from rich.table import Table
 from benchmarks.measure import Figure, machine, write
 
 BENCHMARKS = {
-    "beside": "the figures of README and docs/benchmarks.md: a million subscriptions, and peers at the same work",
+    "corpora": "parsing and 100,000 filters on six corpora, beside the parse of pugixml and simdxml",
+    "events": "10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml",
+    "beside": "a million subscriptions; filters, transformations and joins beside lxml, mokaccino, Saxon and SQLite",
     "yfilter": "paths and predicates over NITF articles (Diao et al. 2003), beside lxml, Saxon and parsers",
     "stock": "a million subscriptions to quotes (Tian et al. 2004), beside mokaccino",
     "relational": "matching in SQL (Tian et al. 2004) beside the index in memory and the paper's plans",
@@ -38,6 +40,7 @@ BENCHMARKS = {
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
+_COMPARING = ("corpora", "events", "endpoints")
 
 
 @click.command()
@@ -47,7 +50,7 @@ BENCHMARKS = {
     "--against",
     type=click.Path(exists=True, dir_okay=False),
     metavar="PYTHON",
-    help="The interpreter of another installation, which `endpoints` measures interleaved with this one.",
+    help=f"The interpreter of another installation, measured interleaved with this one in: {', '.join(_COMPARING)}.",
 )
 @click.option("--output", type=click.Path(path_type=Path), default=Path(__file__).parent / "results", show_default=True)
 def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -> None:
@@ -73,7 +76,7 @@ def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -
         try:
             for name in names:
                 progress.update(task, description=f"{name}: {BENCHMARKS[name]}")
-                options = {"against": against} if name == "endpoints" else {}
+                options = {"against": against} if name in _COMPARING else {}
                 try:
                     for figure in import_module(f"benchmarks.{name}").run(full, **options):
                         figures.append(figure)

@@ -1,4 +1,4 @@
-"""The inputs: NITF documents and queries of the YFilter suite, from the shared test data."""
+"""The inputs: corpora, and the queries of the YFilter suite, from the shared test data."""
 
 from __future__ import annotations
 
@@ -8,10 +8,13 @@ from pathlib import Path
 
 import pyarrow as pa
 
+from sardonyx import Broker
 from sardonyx.workloads import QueryShape, load, queries
 
 __all__ = [
+    "CORPORA",
     "alerts",
+    "corpus",
     "distinct_paths",
     "nested_queries",
     "nitf_documents",
@@ -26,18 +29,34 @@ TWO_PREDICATES = QueryShape(depth=1000, predicates=2, descendant=0.2, wildcard=0
 
 SHARED = Path(__file__).resolve().parents[2] / "shared" / "data"
 
+CORPORA = {
+    "NITF": "yfilter-1.0/docs-500",
+    "VOEvent": "docs/voevent",
+    "ISO 20022": "docs/iso20022",
+    "XRechnung": "docs/invoices-xrechnung",
+    "news feeds": "docs/feeds-news",
+    "JATS": "docs/jats-elife",
+}
+
+
+def corpus(name: str) -> list[bytes]:
+    """The well-formed documents of one of `CORPORA`."""
+    folder = SHARED / CORPORA[name]
+    documents = [file.read_bytes() for file in sorted(folder.rglob("*.xml"))]
+    if not documents:
+        raise FileNotFoundError(f"there are no *.xml files in {folder}; docs/benchmarks.md describes the corpora")
+    malformed = set(Broker().match_batch(documents).errors["document"].to_pylist())
+    return [document for number, document in enumerate(documents) if number not in malformed]
+
 
 def nitf_documents() -> list[bytes]:
     """The 500 NITF documents of the benchmark."""
-    files = sorted((SHARED / "yfilter-1.0" / "docs-500").glob("*.xml"))
-    if not files:
-        raise SystemExit(f"the benchmark documents are not there: {SHARED / 'yfilter-1.0' / 'docs-500'}")
-    return [file.read_bytes() for file in files]
+    return corpus("NITF")
 
 
 def alerts() -> list[bytes]:
     """The VOEvent alerts, several hundred messages of about 4 KB."""
-    return [file.read_bytes() for file in sorted((SHARED / "docs" / "voevent").rglob("*.xml"))]
+    return corpus("VOEvent")
 
 
 def _paths(name: str, count: int) -> list[str]:

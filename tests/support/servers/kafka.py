@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import glob
-import os
 import socket
 import subprocess
 import threading
@@ -14,10 +12,9 @@ import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
-import pyspark
+from tests.support.maven import jars
 
 VERSION = "4.4.0"
-CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "sardonyx-tests"
 
 ACCOUNTS = [f"user{number}" for number in range(1000)]
 """Users with the password `s3cret` and no ACLs. A client of the plaintext listener is the administrator."""
@@ -55,18 +52,9 @@ share.coordinator.state.topic.min.isr=1
 
 def _jars() -> Path:
     """The folder with Kafka's jars, filled when it is first asked for."""
-    into = CACHE / f"kafka-{VERSION}"
-    if into.exists():
-        return into
-    (ivy,) = glob.glob(os.path.join(os.path.dirname(pyspark.__file__), "jars", "ivy-*.jar"))
-    half = into.with_name(f".{into.name}-{uuid.uuid4().hex}")
     # Without a binding of slf4j Kafka logs nothing, errors included.
-    for module in (("org.apache.kafka", "kafka_2.13", VERSION), ("org.slf4j", "slf4j-simple", "1.7.36")):
-        command = ["java", "-jar", ivy, "-warn", "-cache", str(CACHE / "ivy"), "-dependency", *module]
-        subprocess.run([*command, "-confs", "default", "-retrieve", f"{half}/[artifact]-[revision].[ext]"], check=True)
-    with contextlib.suppress(OSError):  # somebody else was faster
-        half.rename(into)
-    return into
+    modules = (("org.apache.kafka", "kafka_2.13", VERSION), ("org.slf4j", "slf4j-simple", "1.7.36"))
+    return jars(f"kafka-{VERSION}", *modules)
 
 
 def free_port() -> int:

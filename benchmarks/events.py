@@ -1,0 +1,92 @@
+"""Orders against 10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml."""
+
+from __future__ import annotations
+
+import random
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from typing import Any
+
+from benchmarks.contenders import Local, Process, interleaved_us, require_same_answers, sardonyx
+from benchmarks.measure import Figure
+
+__all__ = ["Orders", "orders", "run"]
+
+_REGIONS = 10
+_LOOP_EVALUATIONS = 100_000
+"""A loop gets only as many documents as take this many evaluations, and at least two."""
+
+
+@dataclass(frozen=True, slots=True)
+class Orders:
+    """One workload, as XPath over XML and as Event Ruler's rules over JSON."""
+
+    queries: list[str]
+    documents: list[bytes]
+    rules: list[dict[str, list[str]]]
+    events: list[dict[str, Any]]
+
+
+def _xml(name: str, value: object) -> str:
+    if isinstance(value, list):
+        return "".join(_xml(name, each) for each in value)
+    content = "".join(_xml(*field) for field in value.items()) if isinstance(value, dict) else value
+    return f"<{name}>{content}</{name}>"
+
+
+def _key(number: int) -> dict[str, str]:
+    return {"customer": f"c{number // _REGIONS}", "region": f"r{number % _REGIONS}"}
+
+
+def orders(subscriptions: int, items: int, count: int = 2_000) -> Orders:
+    """Orders of three fields and `items` line items that nobody reads. Every other order has one match."""
+    draw = random.Random(1).randrange
+    events = []
+    for number in range(count):
+        event: dict[str, Any] = {**_key(draw(subscriptions) + number % 2 * subscriptions), "total": draw(10_000)}
+        if items:
+            event["item"] = [
+                {"sku": f"SKU-{draw(10**6):06}", "name": f"Article {draw(10**4)}", "price": draw(10**4) / 100}
+                for _ in range(items)
+            ]
+        events.append(event)
+    keys = [_key(number) for number in range(subscriptions)]
+    return Orders(
+        ["/order[customer = '{customer}' and region = '{region}']".format(**key) for key in keys],
+        [_xml("order", event).encode() for event in events],
+        [{name: [value] for name, value in key.items()} for key in keys],
+        events,
+    )
+
+
+def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: int) -> Iterator[Figure]:
+    from benchmarks.peers.event_ruler import event_ruler
+    from benchmarks.peers.xpath_loops import LOOPS
+
+    work = orders(subscriptions, items)
+    size = sum(map(len, work.documents)) / len(work.documents)
+    title = f"{subscriptions:,} subscriptions, orders of {size:,.0f} bytes"
+    contenders: dict[str, Local | Process] = {}
+    with ExitStack() as stack:
+        for name, python in pythons.items():
+            for label, method in ((name, "match_batch"), (f"{name}, one call each", "match")):
+                contenders[label] = stack.enter_context(sardonyx(python, work.queries, work.documents, method))
+        contenders["Event Ruler"] = stack.enter_context(event_ruler(work.rules, work.events))
+        for name, loop in LOOPS.items():
+            contenders[name] = Local(loop(work.queries), work.documents[: max(2, _LOOP_EVALUATIONS // subscriptions)])
+        require_same_answers(contenders)
+        times = interleaved_us(contenders, rounds)
+    for name, time in times.items():
+        yield Figure(title, name, time, "µs/document")
+    ratio = times["Event Ruler"] / times["Sardonyx"]
+    yield Figure(title, "Event Ruler / Sardonyx", ratio, "times", 2 if subscriptions == 100_000 else None, True)
+
+
+def run(full: bool, against: str | None = None) -> Iterator[Figure]:
+    """Both sizes of order at each number of subscriptions; `against` is the interpreter of another installation."""
+    pythons = {"Sardonyx": sys.executable, **({"other": against} if against else {})}
+    for subscriptions in (100_000, 1_000, 10):
+        for items in (0, 24):
+            yield from _compare(subscriptions, items, pythons, 25 if full else 7)

@@ -1,0 +1,36 @@
+"""Sardonyx as a `contenders.Process`. Other installations run this file too, so it uses only the public API."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from pathlib import Path
+
+import pyarrow as pa
+
+from sardonyx import Broker
+
+
+def main(folder: Path, method: str) -> None:
+    """Match the documents in `folder` against its subscriptions, with `match_batch` or `match`."""
+    broker = Broker()
+    report = broker.register_many(pa.ipc.open_file(folder / "subscriptions").read_all())
+    assert not report.refused, report.refused[0]
+    broker.compact()
+    payloads = pa.ipc.open_file(folder / "documents").read_all()["payload"]
+    documents = payloads.to_pylist()
+    print(json.dumps([[int(each) for each in broker.match(document)] for document in documents]), flush=True)
+    for line in sys.stdin:
+        began = time.thread_time()
+        for _ in range(int(line)):
+            if method == "match_batch":
+                broker.match_batch(payloads, threads=1)
+            else:
+                for document in documents:
+                    broker.match(document)
+        print(time.thread_time() - began, flush=True)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), sys.argv[2])
