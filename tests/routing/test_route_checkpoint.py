@@ -43,12 +43,12 @@ def test_a_folder_of_somebody_else_is_refused(tmp_path: Path, files: dict[str, s
     assert set(tmp_path.rglob("*")) == before
 
 
-def test_a_uri_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_uri_that_cannot_be_opened_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with pytest.raises(SettingsError, match="is a URI"):
-        SparkRunner(SITE, Path("s3a://bucket/state"))
+        SparkRunner(SITE, Path("unknown://bucket/state"))
     with pytest.raises(SettingsError, match="is a URI"):
-        KafkaWriter("s3a://bucket/state", "alerts", {})
+        KafkaWriter("unknown://bucket/state", "alerts", {})
     assert not list(tmp_path.iterdir())
 
 
@@ -57,7 +57,7 @@ def test_the_next_query_begins_after_the_last_committed_batch(tmp_path: Path) ->
         return SiteCheckpoint(tmp_path, SITE).position({}, {checkpoint_id(tmp_path): committed})
 
     write(tmp_path, {"sardonyx-query-1/notes.txt": "not ours"})
-    folder = SiteCheckpoint(tmp_path, SITE).begin(7, {"here x": {0: 1}, "b y": {0: 2}})
+    folder = SiteCheckpoint(tmp_path, SITE).begin(7, {"here x": {0: 1}, "b y": {0: 2}}).path
     assert position(6) == (7, {"here x": {0: 1}, "b y": {0: 2}})
     write(folder, {"offsets/0": log({"documents": {0: 3}}, {"link.a": {0: 4}}), "commits/0": "v1"})
     write(folder, {"offsets/1": 'v2\n{}\n1:{"link.a":{"0":6}}\n0:{"documents":{"0":5}}'})

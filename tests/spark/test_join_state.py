@@ -29,6 +29,7 @@ from sardonyx.errors import JoinStateError
 from sardonyx.settings import JoinSettings
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.joins.state import JoinEngine
+from sardonyx.system import durable
 
 SCENARIOS = PAIRS // 400
 
@@ -91,7 +92,7 @@ class Steps:
         self.count = 0
         self.on = False
         self.monkeypatch = monkeypatch
-        monkeypatch.setattr(join_state, "write_bytes", self.around(self.half_written(join_state.write_bytes)))
+        monkeypatch.setattr(durable, "write_bytes", self.around(self.half_written(durable.write_bytes)))
         monkeypatch.setattr(JoinEngine, "join", self.around(JoinEngine.join))
         monkeypatch.setattr(Path, "unlink", self.around(Path.unlink))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,7 @@ from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.spark import PipelineSettings, match_each_batch, matcher, read_results, run_pipeline
 from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.pipeline.writing import open_sink
-from sardonyx.spark.streams.checkpoint import Checkpoint, checkpoint_path
+from sardonyx.spark.streams.checkpoint import Checkpoint
 
 URI = "viewfs://lake/d/x"
 COLUMNS = {"payload": "value", "document_id": "value"}
@@ -198,13 +199,14 @@ def test_uris_are_refused_where_a_local_path_is_needed(tmp_path, monkeypatch):
 
 def test_state_that_an_earlier_release_misplaced_is_found(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    opened = partial(Checkpoint, joins=False, allow_state_loss=False)
     for uri in (URI, "file:///state"):
         drop(Path(uri, "sardonyx-pins"), "0.json", "{}")
-    assert checkpoint_path("file:///state") == tmp_path / "file:" / "state"
+    assert opened("file:///state").folder.path == tmp_path / "file:" / "state"
     with pytest.raises(SettingsError, match=f"{tmp_path}/viewfs:/lake/d/x: give that path"):
-        checkpoint_path(URI)
+        opened(URI)
     drop(tmp_path / "a%20b" / "offsets", "0", "")
-    assert Checkpoint("a b", joins=False, allow_state_loss=False).spark_path == tmp_path / "a%20b"
+    assert opened("a b").logs.folder.path == tmp_path / "a%20b"
 
 
 def test_source_and_sink_on_a_default_file_system_that_is_not_local(spark, folder, caplog):

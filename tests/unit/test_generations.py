@@ -110,11 +110,11 @@ def test_pinning_and_cleaning_race_without_losing_a_pinned_file(tmp_path):
 
 def test_a_uri_is_not_taken_for_a_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    uri = "viewfs://lake/generations"
+    uri = "unknown://lake/generations"
     for call in (current, clean, is_published, lambda given: publish_generation(broker("/a"), given)):
-        with pytest.raises(SettingsError, match="generations must be a local path"):
+        with pytest.raises(SettingsError, match=r"generations .* is a URI"):
             call(uri)
-    with pytest.raises(SettingsError, match="checkpoint must be a local path"):
+    with pytest.raises(SettingsError, match=r"checkpoint .* is a URI"):
         pin("store", uri, 0)
     assert list(tmp_path.iterdir()) == []
     assert publish_generation(broker("/a"), (tmp_path / "a b").as_uri()) == current("a b")

@@ -51,11 +51,11 @@ def route() -> None:
 @route.command()
 @FILE
 @click.option("--metrics", type=click.IntRange(1, 65535), metavar="PORT", help="Answer Prometheus on this port.")
-@click.option("--spark", "checkpoint", type=click.Path(file_okay=False, path_type=Path), metavar="CHECKPOINT",
+@click.option("--spark", "checkpoint", type=click.Path(file_okay=False), metavar="CHECKPOINT",
               help="Run on Spark, which also joins documents. The folder keeps the progress.")  # fmt: skip
 @click.option("--trigger", type=click.FloatRange(0), default=1.0, show_default=True, metavar="SECONDS",
               help="On Spark, the time between batches.")  # fmt: skip
-def run(file: Path, metrics: int | None, checkpoint: Path | None, trigger: float) -> None:
+def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float) -> None:
     """Route the documents of a site until it is stopped.
 
     Each document is forwarded to the neighbours that want it, and matched with the subscriptions of this site, in one

@@ -30,7 +30,7 @@ from sardonyx.spark.joins import batch as joining
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.pipeline.results import BY_OUTCOME, outcome_rows
 from sardonyx.spark.schemas import MATCHES
-from sardonyx.spark.streams.checkpoint import Checkpoint, checkpoint_path
+from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.worker import OUTPUT_BYTES
 
 NOTIFICATIONS = BY_OUTCOME.names[:6]
@@ -221,9 +221,9 @@ class JoinStream:
         self, directory: str | Path, checkpoint: str | Path, *, joins: Any = None, limits: Any = None,
         matcher: str = "inverted", output_bytes: int = OUTPUT_BYTES, snapshot_batches: int = 10,  # noqa: ARG002
     ) -> None:  # fmt: skip
-        self._directory, self._checkpoint, self._limits = directory, checkpoint_path(checkpoint), given_limits(limits)
-        self._joins = joining.BatchJoins(directory, self._checkpoint, given_joins(joins), self._limits)
         self._output_bytes, self._guard = output_bytes, Checkpoint(checkpoint, joins=True, allow_state_loss=True)
+        self._directory, self._checkpoint, self._limits = directory, self._guard.folder, given_limits(limits)
+        self._joins = joining.BatchJoins(directory, self._checkpoint, given_joins(joins), self._limits)
 
     oldest_batch = property(lambda self: join_state.oldest_batch(self._checkpoint))
     started = property(lambda self: self.oldest_batch is not None)

@@ -56,7 +56,7 @@ class _Run(Hooks):
 
     def batch(self, each: EachBatch, documents: DataFrame, batch_id: int) -> None:
         self._each = each
-        empty = empty_documents(documents.sparkSession, self._config.source, each.checkpoint.spark_path, batch_id)
+        empty = empty_documents(documents.sparkSession, self._config.source, each.checkpoint.logs.folder, batch_id)
         try:
             each(documents if empty is None else documents.union(_columns(empty)), batch_id)
         except SardonyxError as error:

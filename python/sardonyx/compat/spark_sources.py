@@ -6,7 +6,6 @@ import json
 import os
 import re
 from collections.abc import Collection, Iterable
-from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
@@ -19,6 +18,7 @@ from sardonyx.spark.column.population import given_limits
 from sardonyx.spark.pipeline.reading import _below, source_documents
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.system.locations import uri_scheme
+from sardonyx.system.storage import Location, open_folder
 
 _COLUMNS = "document_id string, payload {}, stream string, timestamp timestamp, source_error string"
 _NOT_JSON = json.dumps({"kind": "source_format", "message": "the line is not a JSON object of a document"})
@@ -37,17 +37,18 @@ def stream_documents(spark: SparkSession, source: SourceConfig, limits: Any = No
 
 
 def empty_documents(
-    spark: SparkSession, source: SourceConfig, checkpoint: Path, batch_id: int,
+    spark: SparkSession, source: SourceConfig, checkpoint: Location, batch_id: int,
     limits: Any = None, dated: Collection[str] = (),  # noqa: ARG001
 ) -> DataFrame | None:  # fmt: skip
     """The empty files of a micro-batch, which Spark logs in its checkpoint and then skips."""
 
-    def log(name: str) -> list[Any]:
-        file = next(filter(Path.exists, (Path(checkpoint, name), Path(checkpoint, f"{name}.compact"))))
-        return [json.loads(line) for line in file.read_bytes().splitlines()[1:]]
+    def log(name: str, number: int) -> list[Any]:
+        folder = open_folder(checkpoint, "checkpoint", spark) / name
+        content = folder.read_plain(str(number)) or folder.read_plain(f"{number}.compact") or b""
+        return [json.loads(line) for line in content.splitlines()[1:]]
 
-    start, end = (log(f"offsets/{n}")[1]["logOffset"] + 1 if n >= 0 else 0 for n in (batch_id - 1, batch_id))
-    files = (file["path"] for n in range(start, end) for file in log(f"sources/0/{n}") if file["batchId"] == n)
+    start, end = (log("offsets", n)[1]["logOffset"] + 1 if n >= 0 else 0 for n in (batch_id - 1, batch_id))
+    files = (file["path"] for n in range(start, end) for file in log("sources/0", n) if file["batchId"] == n)
     return _empty(spark, source, files)
 
 

@@ -8,20 +8,19 @@ from typing import Any
 
 from pyspark.sql import SparkSession
 
+from sardonyx.system.storage.hadoop import HadoopFileSystem
+from sardonyx.system.storage.remote import child
+
 __all__ = ["HadoopPath"]
 
 
 class HadoopPath:
-    """A directory on any file system of a classic session. Methods raise the JVM's I/O errors."""
+    """A source or sink, whose files have plain names. Needs classic Spark; raises `OSError` and the JVM's errors."""
 
     def __init__(self, spark: SparkSession, path: str, options: Mapping[str, str] | None = None) -> None:
         """`options` are those of a reader or writer, which may hold the file system's credentials."""
-        jvm: Any = spark._jvm
-        configuration = spark._jsparkSession.sessionState().newHadoopConf()
-        for name, value in (options or {}).items():
-            configuration.set(name, value)
-        self._make = getattr(jvm, "org.apache.hadoop.fs.Path")
-        self._system = self._make(path).getFileSystem(configuration)
+        self._files = HadoopFileSystem(spark, path, options)
+        self._make, self._system = self._files.path, self._files.java
         self._path = self._system.makeQualified(self._make(path))
 
     def __str__(self) -> str:
@@ -35,9 +34,7 @@ class HadoopPath:
 
     def names(self) -> list[str]:
         """The entries of the directory; none if it does not exist."""
-        if not self._system.exists(self._path):
-            return []
-        return [status.getPath().getName() for status in self._system.listStatus(self._path)]
+        return [entry.name for entry in self._files.entries(str(self))]
 
     def has(self, pattern: str) -> bool:
         """Whether anything in the directory matches a glob pattern."""
@@ -52,29 +49,21 @@ class HadoopPath:
 
     def read(self, name: str) -> bytes | None:
         """The content of a small file; `None` if there is none."""
-        file = self._make(self._path, name)
-        if not self._system.exists(file):
-            return None
-        stream = self._system.open(file)
         try:
-            return bytes(stream.readAllBytes())
-        finally:
-            stream.close()
+            return self._files.read(child(str(self), name))
+        except FileNotFoundError:
+            return None
 
     def write(self, name: str, content: str) -> None:
         """Write or replace a small file. After a crash it is whole or absent."""
         file = self._make(self._path, name)
         temporary = self._make(file.getParent(), f".sardonyx-{uuid.uuid4().hex}")
-        stream = self._system.create(temporary, False)
-        try:
-            stream.write(content.encode())
-        finally:
-            stream.close()
+        self._files.create(temporary.toString(), content.encode())
         self._system.delete(file, False)
         self._rename(temporary, file)
 
     def replace(self, source: str, target: str) -> None:
-        """Rename the subdirectory `source` to `target`, which is deleted first."""
+        """Rename the subdirectory `source` to `target`, which is deleted first. Not atomic."""
         self._system.delete(self._make(self._path, target), True)
         self._rename(self._make(self._path, source), self._make(self._path, target))
 

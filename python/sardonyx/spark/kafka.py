@@ -7,13 +7,11 @@ import pickle
 import tempfile
 import uuid
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import Any
 
 from pyspark.sql import DataFrame
 
-from sardonyx.system.durable import read_json, write_json
-from sardonyx.system.locations import local_path
+from sardonyx.system.storage import Location, open_folder
 
 __all__ = ["KafkaWriter", "checkpoint_id"]
 
@@ -31,16 +29,16 @@ class KafkaWriter:
     """
 
     def __init__(self, checkpoint: str | os.PathLike[str], topic: str, settings: Mapping[str, Any]) -> None:
-        """`checkpoint` is the stream's, a local or mounted folder; `settings` are those of librdkafka.
+        """`checkpoint` is the stream's, a path or URI; `settings` are those of librdkafka.
 
-        Raises `SettingsError` for a URI, and `confluent_kafka.KafkaException`.
+        Raises `SettingsError` for a URI that Spark cannot open, and `confluent_kafka.KafkaException`.
         """
         # Its package is an extra.
         from sardonyx.routing.kafka import clients
 
         self._topic = topic
         self._settings = {"allow.auto.create.topics": True, **settings}
-        self._name = f"sardonyx-{checkpoint_id(local_path(checkpoint, 'the checkpoint of KafkaWriter'))}"
+        self._name = f"sardonyx-{checkpoint_id(open_folder(checkpoint, 'the checkpoint of KafkaWriter'))}"
         self._group = clients.consumer(settings, self._name)
         # What a former process left open is undone.
         self._producer: clients.Producer | None = clients.producer(self._settings, self._name)
@@ -94,11 +92,11 @@ class KafkaWriter:
         self._producer = producer
 
 
-def checkpoint_id(checkpoint: Path) -> str:
+def checkpoint_id(checkpoint: Location) -> str:
     """A name for a checkpoint, made when it is first asked for: by it a sink knows whose batches it has."""
-    place = checkpoint / "sardonyx-run.json"
-    found = read_json(place)
+    folder, name = open_folder(checkpoint, "checkpoint"), "sardonyx-run.json"
+    found = folder.read_json(name)
     if found is None:
         found = {"run": uuid.uuid4().hex}
-        write_json(place, found)
+        folder.write_json(name, found)
     return str(found["run"])

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["local_path", "redacted", "uri_scheme"]
+__all__ = ["is_remote", "local_path", "redacted", "uri_scheme"]
 
 # One slash is enough, because `pathlib` collapses two. One letter is a Windows drive.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):(?:/|$)")
@@ -24,6 +24,11 @@ def uri_scheme(value: str | os.PathLike[str]) -> str | None:
     """
     found = _SCHEME.match(os.fspath(value))
     return found[1].lower() if found else None
+
+
+def is_remote(value: object) -> bool:
+    """Whether a value is a URI other than `file:`."""
+    return isinstance(value, str | os.PathLike) and uri_scheme(value) not in (None, "file")
 
 
 def redacted(location: str) -> str:

@@ -28,6 +28,7 @@ from sardonyx.spark.joins.frames import ROWS, joined_frame
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.worker import structs
+from sardonyx.system.storage import Location
 
 __all__ = ["BatchJoins", "join", "joined_rows", "only_of_joins"]
 
@@ -105,8 +106,8 @@ class BatchJoins:
 
     def __init__(
         self,
-        directory: str | os.PathLike[str],
-        checkpoint: str | os.PathLike[str],
+        directory: Location,
+        checkpoint: Location,
         settings: JoinSettings,
         limits: Limits,
         notification_ids: IdRule | None = None,
@@ -115,7 +116,7 @@ class BatchJoins:
         self._settings = settings.for_core()
         self._limits = limits
         self._ids = NotificationIds(notification_ids)
-        self._durable = DurableJoins(os.fspath(directory), os.fspath(checkpoint), settings, limits)
+        self._durable = DurableJoins(directory, checkpoint, settings, limits)
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
 

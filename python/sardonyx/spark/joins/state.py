@@ -17,11 +17,11 @@ power cut may take back the last commits of Spark, which it does not force to th
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 from hashlib import blake2b
-from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -30,8 +30,7 @@ from sardonyx import _core
 from sardonyx.errors import GenerationError, IndexFormatError, JoinStateError
 from sardonyx.generations import Generation, pinned
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.system.durable import write_bytes
-from sardonyx.system.folders import numbered
+from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["DurableJoins", "JoinEngine", "oldest_batch", "witness_table"]
 
@@ -59,9 +58,9 @@ def witness_table(rows: pa.Table) -> pa.Table:
     return pa.table({"document": pa.array(range(rows.num_rows), pa.uint32()), **columns}).cast(_WITNESSES)
 
 
-def oldest_batch(checkpoint: str | Path) -> int | None:
+def oldest_batch(checkpoint: Location) -> int | None:
     """The first batch that joins may still need the pinned generation of; None if a stream has had no joins."""
-    return min(_numbers(Path(checkpoint) / FOLDER, "state", "bin"), default=None)
+    return min((open_folder(checkpoint, "checkpoint") / FOLDER).numbers("state-", ".bin"), default=None)
 
 
 class JoinEngine:
@@ -119,10 +118,10 @@ class _Written:
 class DurableJoins:
     """The joins of one stream: a batch gives the same as often as Spark repeats it."""
 
-    def __init__(self, directory: str | Path, checkpoint: str | Path, settings: JoinSettings, limits: Limits) -> None:
+    def __init__(self, directory: Location, checkpoint: Location, settings: JoinSettings, limits: Limits) -> None:
         """`directory` is where the generations are that batches are pinned to, `checkpoint` the stream's."""
-        self._directory = Path(directory)
-        self._checkpoint = Path(checkpoint)
+        self._directory = open_folder(directory, "the directory of generations")
+        self._checkpoint = open_folder(checkpoint, "checkpoint")
         self._folder = self._checkpoint / FOLDER
         self._settings = settings.for_core()
         self._limits = limits
@@ -131,8 +130,7 @@ class DurableJoins:
         """The batch that `_engine` is ready for."""
         # A mistake in the settings is reported here, and not by a worker.
         _core.JoinState(cost_limit=limits.cost_limit, **self._settings)
-        for half in (*self._folder.glob(".state-*.bin-*"), *self._folder.glob(".batch-*.arrow-*")):
-            half.unlink()
+        self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
     def join(
         self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table
@@ -173,7 +171,7 @@ class DurableJoins:
         for number in self._numbers("state", "bin"):
             if number > batch_id:
                 # Spark has gone back; what comes now need not be what came then.
-                self._place("state", number, "bin").unlink()
+                self._folder.delete(f"state-{number}.bin")
         engine: JoinEngine | None = None
         for number in range(start, batch_id):
             written = self._read(number)
@@ -193,21 +191,21 @@ class DurableJoins:
 
     def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
         engine = JoinEngine(generation, settings, self._limits)
-        place = self._place("state", number, "bin")
+        name = f"state-{number}.bin"
         try:
-            engine.restore(place.read_bytes())
+            engine.restore(self._folder.read(name) or b"")
         except IndexFormatError as error:
-            raise self._unusable(place, error.message) from error
+            raise self._unusable(self._folder / name, error.message) from error
         return engine
 
     def _write_state(self, batch_id: int, engine: JoinEngine) -> None:
-        write_bytes(self._place("state", batch_id, "bin"), engine.save())
+        self._folder.write(f"state-{batch_id}.bin", engine.save())
         kept = sorted(self._numbers("state", "bin"))[-KEPT_STATES:]
         # States go last: a batch without a state before it is of no use, a state without batches is.
         for name, suffix in (("batch", "arrow"), ("state", "bin")):
             for number in self._numbers(name, suffix):
                 if number < kept[0]:
-                    self._place(name, number, suffix).unlink()
+                    self._folder.delete(f"{name}-{number}.{suffix}")
 
     def _written(self, batch_id: int, generation: Generation, arrival_us: int, witnesses: pa.Table) -> _Written:
         """The batch as it was written before, or as it is written now."""
@@ -229,41 +227,33 @@ class DurableJoins:
         with pa.ipc.new_stream(out, schema, options=pa.ipc.IpcWriteOptions(compression="zstd")) as stream:
             stream.write_table(witnesses.cast(schema))
         data = out.getvalue().to_pybytes()
-        write_bytes(self._place("batch", batch_id, "arrow"), data + _hash(data))
+        self._folder.write(f"batch-{batch_id}.arrow", data + _hash(data))
         return written
 
     def _read(self, batch_id: int) -> _Written | None:
-        place = self._place("batch", batch_id, "arrow")
-        if not place.exists():
+        name = f"batch-{batch_id}.arrow"
+        if (found := self._folder.read(name)) is None:
             return None
-        found = place.read_bytes()
         if found.startswith(b"ARROW1"):
             try:
                 return _read_unhashed(found)
             except (pa.ArrowException, OSError, ValueError, KeyError, TypeError) as error:
-                raise self._unusable(place, f"the file is damaged: {error}") from error
+                raise self._unusable(self._folder / name, f"the file is damaged: {error}") from error
         data = found[:-_HASH_BYTES]
         if _hash(data) != found[-_HASH_BYTES:]:
-            raise self._unusable(place, "the file is damaged: its hash does not match its content")
+            raise self._unusable(self._folder / name, "the file is damaged: its hash does not match its content")
         table = pa.ipc.open_stream(data).read_all()
         about = json.loads(table.schema.metadata[_METADATA])
         return _Written(about["content_hash"], about["settings"], about["arrival_us"], table)
 
-    def _unusable(self, place: Path, reason: str) -> JoinStateError:
+    def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(
             f"{place}: {reason}. Put back a copy of {self._folder}, or remove the folder and set allow_state_loss "
             "for one run: then joins start from empty state"
         )
 
-    def _place(self, name: str, number: int, suffix: str) -> Path:
-        return self._folder / f"{name}-{number}.{suffix}"
-
     def _numbers(self, name: str, suffix: str) -> list[int]:
-        return _numbers(self._folder, name, suffix)
-
-
-def _numbers(folder: Path, name: str, suffix: str) -> list[int]:
-    return [number for number, _ in numbered(folder, name, f".{suffix}")]
+        return self._folder.numbers(f"{name}-", f".{suffix}")
 
 
 def _read_unhashed(content: bytes) -> _Written:

@@ -32,7 +32,6 @@ from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.writing import open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
-from sardonyx.spark.streams.checkpoint import checkpoint_path
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.tabular import Defaults
@@ -102,8 +101,6 @@ def run_pipeline(
     local_path(settings.subscriptions, "subscriptions")
     local_dtd(settings.dtd)
     _defaults(settings)
-    if settings.checkpoint is not None:
-        checkpoint_path(settings.checkpoint)
     session = spark or local_session(settings.cores, settings=settings.spark)
     run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
 
@@ -178,8 +175,7 @@ def _run_once(
 class _PipelineBatch(EachBatch):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
 
-    def __call__(self, batch: DataFrame, batch_id: int) -> None:
-        self.checkpoint.enter(batch.sparkSession, batch_id)
+    def _process(self, batch: DataFrame, batch_id: int) -> None:
         if written := self.checkpoint.written_documents(batch_id):
             if (left := batch.count()) < written:
                 _LOG.warning(
@@ -188,7 +184,7 @@ class _PipelineBatch(EachBatch):
                 )  # fmt: skip
                 return
             self.checkpoint.record_written(batch_id, None)
-        super().__call__(batch, batch_id)
+        super()._process(batch, batch_id)
 
 
 def _run_stream(
@@ -225,7 +221,7 @@ def _run_stream(
     each.checkpoint.check_start()
     sink = open_sink(documents.sparkSession, settings, each.checkpoint)
     writer = documents.writeStream.foreachBatch(match)
-    writer = writer.option("checkpointLocation", f"file:{each.checkpoint.spark_path}")
+    writer = writer.option("checkpointLocation", each.checkpoint.logs.folder.uri)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
         trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}

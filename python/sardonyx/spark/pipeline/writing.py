@@ -40,7 +40,7 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     if sink.format in FILE_FORMATS and sink.path is not None and (checkpoint is not None or sink.by_outcome):
         return _BatchDirectories(sink, checkpoint, HadoopPath(spark, sink.path, sink.options))
     if checkpoint is not None and checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
-        start = f"checkpoint {checkpoint.path} is new, so the stream starts at batch 0"
+        start = f"checkpoint {checkpoint.folder} is new, so the stream starts at batch 0"
         has_rows = _has_rows(spark, sink)
         if has_rows and not settings.allow_state_loss:
             raise SettingsError(
@@ -71,9 +71,9 @@ def _check_delta_version(spark: SparkSession, settings: PipelineSettings, checkp
     except (Py4JError, TypeError) as error:  # Delta has no public API for it
         _LOG.warning("cannot check that the checkpoint is as recent as the Delta table %s: %s", directory, error)
         return
-    if version <= checkpoint.last_planned:
+    if version <= checkpoint.logs.last_planned():
         return
-    found = f"the sink {directory} holds results up to batch {version}, which {checkpoint.path} has not reached"
+    found = f"the sink {directory} holds results up to batch {version}, which {checkpoint.folder} has not reached"
     if not settings.allow_state_loss:
         raise SettingsError(
             f"{found}, so Delta would skip new results. Restore the latest checkpoint, or set allow_state_loss "
@@ -143,7 +143,7 @@ class _BatchDirectories(Sink):
         run, last = None, 0 if found else -1
         if checkpoint is not None:
             # If Spark's offsets were rewound, its next batch replaces one directory and would duplicate any later ones.
-            run, last = checkpoint.stream_id, min(checkpoint.last_batch, checkpoint.last_planned + 1)
+            run, last = checkpoint.stream_id, min(checkpoint.last_batch, checkpoint.logs.last_planned() + 1)
         # A directory keeps its layout, because Spark cannot read a mix of both.
         by_outcome = found.by_outcome if found else self._settings.by_outcome
         if batches and found is None:

@@ -8,15 +8,15 @@ query began. Batch numbers continue across queries, since the join state is kept
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Mapping
-from pathlib import Path
+from contextlib import suppress
 from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import SiteSettings
 from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.system.durable import read_json, write_json
+from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["SiteCheckpoint"]
 
@@ -28,10 +28,11 @@ _WRITTEN = ("here", "wanted", "population", "sardonyx-joins")
 class SiteCheckpoint:
     """Where the last query of a site stopped. Not thread-safe."""
 
-    def __init__(self, home: Path, settings: SiteSettings) -> None:
+    def __init__(self, home: Location, settings: SiteSettings) -> None:
         """Raises `SettingsError` if the folder is that of another site or stream. Writes nothing."""
+        home = open_folder(home, "the checkpoint of a site")
         self._home, self._site = home, settings.site
-        self._state = read_json(home / _STATE)
+        self._state = home.read_json(_STATE)
         owner = self._site if self._state is None else self._state["site"]
         if owner != self._site:
             raise SettingsError(f"{home} is the checkpoint of the site {owner}: give {self._site} its own folder")
@@ -52,7 +53,7 @@ class SiteCheckpoint:
         died before recording a batch that Kafka has committed.
         """
         first = 0 if self._state is None else self._state["first_batch"]
-        last = max(self._last("commits"), committed.get(checkpoint_id(self._home), -1) - first)
+        last = max(self._logs().last_committed(), committed.get(checkpoint_id(self._home), -1) - first)
         logged = self._offsets(last)
         if self._state is None:
             is_same = [topic for source in logged for topic in source] == list(topics.values())
@@ -65,39 +66,38 @@ class SiteCheckpoint:
         offsets = {name: {int(number): offset for number, offset in its.items()} for name, its in found.items()}
         return first + last + 1, offsets
 
-    def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Path:
+    def begin(self, first_batch: int, starts: Mapping[str, Mapping[int, int]]) -> Folder:
         """Record a new query with the starting offsets of its sources, and return the folder for Spark."""
         former = self._folder()
         number = 1 if self._state is None else self._state["query"] + 1
-        while (self._home / f"sardonyx-query-{number}").exists():
+        while f"sardonyx-query-{number}" in self._home.plain_names():
             number += 1
         self._state = {"site": self._site, "query": number, "first_batch": first_batch, "sources": [*starts.items()]}
-        write_json(self._home / _STATE, self._state)
-        if former != self._home:
-            shutil.rmtree(former, ignore_errors=True)
+        self._home.write_json(_STATE, self._state)
+        if former is not self._home:
+            with suppress(OSError):
+                former.delete_tree()
         return self._folder()
 
     def _is_usable(self, documents: str) -> bool:
         """Whether a folder without our state file is unused, or was written for this site by version 0.1."""
-        logged = self._offsets(self._last("offsets"))
+        logged = self._offsets(self._logs().last_planned())
         if logged and documents not in logged[0]:
             return False
-        if all((self._home / name).is_dir() for name in ("here", "wanted")):
+        names = set(self._home.names())
+        if names >= {"here", "wanted"}:
             return True
-        return self._last("commits") < 0 and not any((self._home / name).exists() for name in _WRITTEN)
+        return self._logs().last_committed() < 0 and names.isdisjoint(_WRITTEN)
 
-    def _folder(self) -> Path:
+    def _folder(self) -> Folder:
         return self._home if self._state is None else self._home / f"sardonyx-query-{self._state['query']}"
 
-    def _last(self, log: str) -> int:
-        return max((int(file.name) for file in (self._folder() / log).glob("*") if file.name.isdecimal()), default=-1)
+    def _logs(self) -> SparkLogs:
+        return SparkLogs(self._folder())
 
     def _offsets(self, batch: int) -> list[dict[str, Any]]:
         """The end of a batch in Spark's offset log: a version, metadata, and `{topic: offsets}` for each source."""
-        try:
-            lines = (self._folder() / "offsets" / str(batch)).read_text(encoding="utf-8").splitlines()
-        except FileNotFoundError:
-            return []
+        lines = self._logs().offsets(batch).decode().splitlines()
         sources = {}
         for position, line in enumerate(lines[2:]):
             prefix, brace, rest = line.partition("{")  # version 2 has the source's number first, in any order

@@ -47,7 +47,8 @@ from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
-from sardonyx.system.locations import local_path
+from sardonyx.system.locations import is_remote
+from sardonyx.system.storage import open_folder
 
 __all__ = ["SparkRunner"]
 
@@ -81,20 +82,21 @@ CONNECTOR = {
 class SparkRunner:
     """Runs a site on Spark, joins included; `run` returns when `stop` is called, or raises what cannot be mended."""
 
-    def __init__(self, settings: SiteSettings, checkpoint: Path, trigger_s: float = 1.0) -> None:
-        """`checkpoint` is a local or mounted folder, `trigger_s` the time between batches in seconds.
+    def __init__(self, settings: SiteSettings, checkpoint: str | Path, trigger_s: float = 1.0) -> None:
+        """`checkpoint` is the path or URI of a folder, `trigger_s` the time between batches in seconds.
 
-        Raises `SettingsError` for a URI, and for the folder of another site or stream.
+        Raises `SettingsError` for a URI that Spark cannot open, and for the folder of another site or stream.
         """
         self.settings = settings
         self.progress = Progress()
         """What was committed, since the site exists."""
-        self._home = local_path(checkpoint, "the checkpoint of a site").absolute()
+        spark = local_session(settings=CONNECTOR) if isinstance(checkpoint, str) and is_remote(checkpoint) else None
+        self._home = open_folder(checkpoint, "the checkpoint of a site", spark, exclusive=True)
         self._checkpoint = SiteCheckpoint(self._home, settings)
         self._catalog = Catalog(settings)
         self._trigger_s = trigger_s
         self._stop = threading.Event()
-        self._spark = local_session(settings=CONNECTOR)
+        self._spark = spark or local_session(settings=CONNECTOR)
         self._query: Any = None
         broker = BrokerSettings(limits=settings.limits, notification_ids=settings.notification_ids)
         self._population = Broker(broker)
@@ -158,6 +160,7 @@ class SparkRunner:
     def _stream(self) -> str | None:
         """Run one streaming query; returns the reason if another one has to follow."""
         self._connect()
+        self._home.invalidate()  # the runner that is fenced now may have written
         watches = [TopicWatch(self._catalog, self.settings.own_topics())]
         watches += [TopicWatch(self._catalog, [one.topic], one.neighbour) for one in self._inputs[1:]]
         first_batch, starts = self._resume()
@@ -165,7 +168,7 @@ class SparkRunner:
         ended = threading.Event()
         writer = read_stream(self._spark, self.settings, starts, AT_ONCE).writeStream
         writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended))
-        writer = writer.option("checkpointLocation", f"file:{folder}")
+        writer = writer.option("checkpointLocation", folder.uri)
         self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
         clients.LOG.info("%s: routing documents on Spark", self.settings.site)
         try:

@@ -111,11 +111,10 @@ class EachBatch:
         """
         self.checkpoint = Checkpoint(checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss)
         """Where pins and join state are kept."""
-        self._home = self.checkpoint.path
+        self._home = self.checkpoint.folder
         self._followed = FollowedSubscriptions(
             os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd, defaults
         )
-        self._home.mkdir(parents=True, exist_ok=True)
         self._handle = handle
         self._columns = columns
         self._limits = limits
@@ -136,6 +135,9 @@ class EachBatch:
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Match and join a batch, and write what came of it."""
         self.checkpoint.enter(batch.sparkSession, batch_id)
+        self._process(batch, batch_id)
+
+    def _process(self, batch: DataFrame, batch_id: int) -> None:
         _, self.problem = self._followed.refresh()
         if self.problem is not None:
             _LOG.warning(self.problem)

@@ -24,8 +24,8 @@ from sardonyx.spark.inputs.growing import wait_for_writer
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.sources import files_of
 from sardonyx.subscriptions.tabular import Defaults
-from sardonyx.system.durable import read_json, write_json
 from sardonyx.system.locations import local_path
+from sardonyx.system.storage import Location, open_folder
 
 __all__ = ["FollowedSubscriptions"]
 
@@ -38,7 +38,7 @@ class FollowedSubscriptions:
     def __init__(
         self,
         path: str | Path,
-        own_directory: str | Path,
+        own_directory: Location,
         limits: Limits,
         dtd: str | os.PathLike[str] | None = None,
         defaults: Defaults | None = None,
@@ -56,7 +56,7 @@ class FollowedSubscriptions:
         """Whether `directory` is the stream's own, and so its to clean."""
         if dtd is not None and not self.owned:
             raise SettingsError(f"dtd: {self._path} holds published generations, which keep their own")
-        self.directory = Path(own_directory) if self.owned else self._path
+        self.directory = open_folder(own_directory if self.owned else self._path, "subscriptions")
         """Where the generations are, for `generations.pin`."""
 
     def refresh(self) -> tuple[Population, str | None]:
@@ -118,12 +118,12 @@ class FollowedSubscriptions:
             raise SardonyxError("it changed while it was read; it will be looked at again", kind="subscription_file")
         generation = publish_generation(index, self.directory, source_digest=digest)
         told = {"refused": [asdict(letter) for letter in refused], "warnings": left_out}
-        write_json(self._refused_file(generation.number), told)
+        self.directory.write_json(self._refused_file(generation.number), told)
         return Population(generation, refused, left_out)
 
     def population(self, generation: Generation) -> Population:
         """A generation of `directory`, with what it had to refuse, published by this run or an earlier one."""
-        found = (read_json(self._refused_file(generation.number)) if self.owned else None) or {}
+        found = (self.directory.read_json(self._refused_file(generation.number)) if self.owned else None) or {}
         refused = tuple(DeadLetter(**letter) for letter in found.get("refused", ()))
         return Population(generation, refused, tuple(found.get("warnings", ())))
 
@@ -138,5 +138,5 @@ class FollowedSubscriptions:
             return False
         return True
 
-    def _refused_file(self, number: int) -> Path:
-        return self.directory / f"refused-{number}.json"
+    def _refused_file(self, number: int) -> str:
+        return f"refused-{number}.json"
