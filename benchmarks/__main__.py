@@ -35,12 +35,13 @@ BENCHMARKS = {
     "routing": "documents between sites (Diao et al. 2004): links, partitions of a population, wire formats",
     "sites": "documents between sites on Kafka: latency and costs of a hop",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
+    "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "feeds": "polling 1,000 feeds: threads, CPU time and bursts; repairing feeds",
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("corpora", "events", "endpoints")
+_COMPARING = ("corpora", "events", "publishing", "endpoints")
 
 
 @click.command()

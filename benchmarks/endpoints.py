@@ -17,18 +17,19 @@ import aiohttp
 from benchmarks.measure import Figure, median_ratio
 from benchmarks.service import Load, ServiceProcess, receiving, serving
 
-__all__ = ["measure", "run"]
+__all__ = ["Installation", "interleaved_ms", "measure", "run"]
 
 _CONNECTIONS = 32
 
 
-class _Installation:
+class Installation:
     """A running service under measurement."""
 
     def __init__(self, service: ServiceProcess, client: aiohttp.ClientSession) -> None:
         self.service, self.load = service, Load(client)
 
     async def request(self, method: str, path: str, **options: Any) -> None:
+        """Send a request that has to succeed."""
         async with self.load.client.request(method, path, raise_for_status=True, **options) as response:
             await response.read()
 
@@ -41,13 +42,13 @@ class _Installation:
                 return self.service.cpu_seconds()
 
 
-_Work = Callable[[_Installation], Awaitable[object]]
+_Work = Callable[[Installation], Awaitable[object]]
 
 
-async def _interleaved_ms(running: Sequence[_Installation], work: _Work, seconds: float) -> list[float]:
+async def interleaved_ms(running: Sequence[Installation], work: _Work, seconds: float) -> list[float]:
     """CPU time per call of `work` on each installation. They alternate call by call, each for `seconds` of CPU time."""
     before = {each: each.service.cpu_seconds() for each in running}
-    calls, times = 0, dict[_Installation, float]()
+    calls, times = 0, dict[Installation, float]()
     while unfinished := [each for each in running if each not in times]:
         calls += 1
         for each in unfinished:
@@ -81,16 +82,16 @@ async def measure(folder: Path, pythons: Sequence[str], customers: int, rounds: 
             )
             figures.append(Figure(title, f"{name}, this / other", median_ratio(ours, other), "times", bar))
 
-    async def start(stack: AsyncExitStack) -> list[_Installation]:
-        return [_Installation(*await stack.enter_async_context(serving(*home))) for home in homes.items()]
+    async def start(stack: AsyncExitStack) -> list[Installation]:
+        return [Installation(*await stack.enter_async_context(serving(*home))) for home in homes.items()]
 
     async def compare(name: str, work: _Work, bar: float | None = None, times: int = rounds) -> None:
-        report(name, [await _interleaved_ms(running, work, seconds) for _ in range(times)], bar)
+        report(name, [await interleaved_ms(running, work, seconds) for _ in range(times)], bar)
 
-    def publish(each: _Installation) -> Awaitable[float]:
+    def publish(each: Installation) -> Awaitable[float]:
         return each.load.publish(b"<a to='0'/>")
 
-    async def deliver(each: _Installation, to: str, count: int) -> None:
+    async def deliver(each: Installation, to: str, count: int) -> None:
         await each.load.publish(f"<a to='{to}'/>".encode())
         for _ in range(count):
             await asyncio.wait_for(delivered.get(), 600)

@@ -287,10 +287,10 @@ async def _searching(load: Load, subscriptions: int) -> Iterator[Figure]:
 
 @asynccontextmanager
 async def serving(
-    folder: Path, python: str = sys.executable
+    folder: Path, python: str = sys.executable, **settings: Any
 ) -> AsyncIterator[tuple[ServiceProcess, aiohttp.ClientSession]]:
     """The service of an interpreter's installation, and a client for it."""
-    service = ServiceProcess(folder, python)
+    service = ServiceProcess(folder, python, **settings)
     # An import may take minutes.
     patient = aiohttp.ClientTimeout(total=None)
     connector = aiohttp.TCPConnector(limit=0)
