@@ -30,7 +30,9 @@ SUBSCRIPTIONS = [
 
 def pairs(frame: Any) -> Pairs:
     """(document_id, subscription_id) of a DataFrame of notifications, which must hold each only once."""
-    table = frame.select("document_id", "subscription_id").toArrow()
+    from sardonyx.spark.versions import to_arrow
+
+    table = to_arrow(frame.select("document_id", "subscription_id"))
     rows = list(zip(table["document_id"].to_pylist(), table["subscription_id"].to_pylist(), strict=True))
     assert len(rows) == len(set(rows)), "a notification appears twice"
     return set(rows)
@@ -76,14 +78,14 @@ def wait_until(condition: Callable[[], bool], timeout_s: float, what: str) -> No
 @contextmanager
 def configured(spark: Any, settings: Mapping[str, str]) -> Iterator[None]:
     """The shared session with other settings, for a while."""
-    before = spark.conf.getAll
+    before = {name: spark.conf.get(name, None) for name in settings}
     try:
         for name, value in settings.items():
             spark.conf.set(name, value)
         yield
     finally:
         for name in settings:
-            if name in before:
+            if before[name] is not None:
                 spark.conf.set(name, before[name])
             else:
                 spark.conf.unset(name)

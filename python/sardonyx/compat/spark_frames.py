@@ -233,7 +233,7 @@ class JoinStream:
         """Match and join a batch; a replay gives the same results."""
         self._guard.enter(batch.sparkSession, batch_id)
         generation = pin(self._directory, self._checkpoint, batch_id)
-        index, chosen = _shipped(generation, self._limits), selected(batch).persist()
+        index, chosen = _shipped(generation, self._limits, transient=True), selected(batch).persist()
         try:
             joined, stats = self._joins.joined(chosen, batch_id, index, _INPUTS), self._joins.stats
             added = _of_joins(joined, generation.number, stats["repetitions"])

@@ -11,22 +11,24 @@ import json
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark import SparkFiles
+from pyspark import Broadcast, SparkFiles
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
+from sardonyx.spark.broadcast import broadcast_file
 from sardonyx.spark.schemas import arrow_type
 
 __all__ = ["OUTPUT_BYTES", "IndexReference", "portions", "row_bytes", "spans", "structs", "unreadable"]
 
-CACHED_GENERATIONS = 2
-"""Indexes kept by one worker: the current one, and the former for tasks still running or repeated with it."""
+CACHED_GENERATIONS = 3
+"""Indexes kept by one worker. A site uses three in every batch."""
 
 OUTPUT_BYTES = 16 * 1024 * 1024
 """Bytes of results that a task gathers before it hands them on."""
@@ -55,6 +57,8 @@ class IndexReference:
     """`Limits.for_core`."""
     cost_limit: int
     """`Limits.cost_limit`."""
+    broadcast: Broadcast[Any] | None = None
+    """The `FileBroadcast` that brings the index instead."""
 
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""
@@ -62,10 +66,12 @@ class IndexReference:
         with _LOCK:
             index = _CACHE.get(key)
             if index is None:
-                # The driver has verified the file.
-                index = _CACHE[key] = _core.Index.load(
-                    SparkFiles.get(self.file), verify=False, cost_limit=self.cost_limit, limits=self.limits
-                )
+                with (
+                    broadcast_file(self.broadcast) if self.broadcast else nullcontext(SparkFiles.get(self.file)) as path
+                ):
+                    # The driver has verified the file.
+                    index = _core.Index.load(path, verify=False, cost_limit=self.cost_limit, limits=self.limits)
+                _CACHE[key] = index
             _CACHE.move_to_end(key)
             while len(_CACHE) > CACHED_GENERATIONS:
                 _CACHE.popitem(last=False)

@@ -56,10 +56,13 @@ def matcher(
 class Matcher:
     """Makes columns with the notifications of documents. `matcher` returns one."""
 
-    def __init__(self, population: Population, limits: Limits, notification_ids: IdRule | None = None) -> None:
+    def __init__(
+        self, population: Population, limits: Limits, notification_ids: IdRule | None = None, *, transient: bool = False
+    ) -> None:
+        """The columns of a `transient` matcher are valid only while it is referenced; its index is then freed."""
         self._ids = NotificationIds(notification_ids)
         self._population = population
-        self.index = ShippedIndex(population.generation, limits)
+        self.index = ShippedIndex(population.generation, limits, transient=transient)
         """How the index gets to the workers."""
 
     @property

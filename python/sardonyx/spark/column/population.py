@@ -19,6 +19,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
+from sardonyx.spark.versions import to_arrow
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import local_path, uri_scheme
@@ -124,8 +125,8 @@ def build_index(
     if isinstance(subscriptions, str | Path):
         broker, report = open_broker(subscriptions, settings, defaults=defaults)
         return broker, report.refused, report.warnings
-    if hasattr(subscriptions, "toArrow"):  # a DataFrame, classic or of Spark Connect
-        subscriptions = subscriptions.toArrow()
+    if hasattr(subscriptions, "sparkSession"):  # a DataFrame, classic or of Spark Connect
+        subscriptions = to_arrow(subscriptions)
     broker = Broker(settings)
     report = broker.register_many(subscriptions, defaults=defaults)
     return broker, report.refused, report.warnings

@@ -2,39 +2,92 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import shutil
+import tempfile
+import threading
+from collections import deque
+from dataclasses import replace
 from pathlib import Path
-from weakref import WeakSet
+from weakref import WeakSet, finalize
 
+from pyspark import SparkContext
 from pyspark.sql import SparkSession
 
 from sardonyx.generations import Generation
 from sardonyx.settings import Limits
-from sardonyx.spark.column.population import temporary_directory
+from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
+from sardonyx.spark.versions import add_file, is_connect
 from sardonyx.spark.worker import IndexReference
 
 __all__ = ["ShippedIndex"]
 
+RETIRED_INDEXES = 10
+RETIRED_BYTES = 64 * 1024 * 1024
+"""So many unused broadcasts, of this size together, are kept: a program may still evaluate an earlier micro-batch."""
+
+_RETIRED: deque[FileBroadcast] = deque()
+"""Oldest first. Finalizers only append: they may interrupt a call to the JVM, and so must not make one."""
+_SERVED: set[ShippedIndex] = set()
+"""Those whose files the driver serves to new executors, until the process ends."""
+_LOCK = threading.Lock()
+_LOG = logging.getLogger("sardonyx")
+
 
 class ShippedIndex:
-    """A saved index as a file of each session that asks for it."""
+    """A saved index for the tasks of each session that asks for it. Thread-safe.
 
-    def __init__(self, generation: Generation, limits: Limits) -> None:
+    By default it is a file of the session, which every executor fetches and keeps. A `transient` index, one of the many
+    of a stream, is a broadcast, which is destroyed after this object has been dropped. Spark Connect has only files.
+    """
+
+    def __init__(self, generation: Generation, limits: Limits, *, transient: bool = False) -> None:
         self.generation = generation
+        self._transient = transient
         # Spark knows a file by its name, so each index has its own. A link lasts if the index is replaced meanwhile.
-        self._file = Path(temporary_directory(), f"sardonyx-{generation.content_hash}.sdx")
+        self._file = Path(tempfile.mkdtemp(prefix="sardonyx-"), f"sardonyx-{generation.content_hash}.sdx")
+        finalize(self, shutil.rmtree, self._file.parent, ignore_errors=True)
         try:
             os.link(generation.path, self._file)
         except OSError:
             shutil.copyfile(generation.path, self._file)
         self._reference = IndexReference(self._file.name, generation.content_hash, limits.for_core(), limits.cost_limit)
         self._sessions: WeakSet[SparkSession] = WeakSet()
+        self._broadcast: FileBroadcast | None = None
 
-    def reference(self) -> IndexReference:
-        """What a task needs to find the index; the active session gets the file first, if it does not have it."""
-        session = SparkSession.active()
-        if session not in self._sessions:
-            session.addArtifacts(str(self._file), file=True)
-            self._sessions.add(session)
+    def reference(self, spark: SparkSession | None = None) -> IndexReference:
+        """What a task needs to find the index. It is sent first, if `spark` (default: the active session) lacks it."""
+        session = spark or SparkSession.active()
+        is_classic = not is_connect(session)
+        with _LOCK:
+            if self._transient and is_classic and (broadcast := self._broadcast_in(session.sparkContext)):
+                return replace(self._reference, broadcast=broadcast)
+            if session not in self._sessions:
+                add_file(session, str(self._file))
+                self._sessions.add(session)
+                if is_classic:
+                    _SERVED.add(self)
         return self._reference
+
+    def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:
+        _destroy_retired()
+        if self._broadcast is None or self._broadcast.context is not context:
+            if (size := self._file.stat().st_size) > largest_broadcast(context):
+                _LOG.warning(
+                    "the index (%d MiB) is too large to broadcast, so Spark keeps it on disk until the session ends: "
+                    "set spark.driver.memory and spark.executor.memory to more than four times its size",
+                    size // 2**20,
+                )
+                self._transient = False
+                return None
+            self._broadcast = FileBroadcast(context, self._file)
+            finalize(self, _RETIRED.append, self._broadcast)
+        return self._broadcast
+
+
+def _destroy_retired() -> None:
+    while len(_RETIRED) > RETIRED_INDEXES or sum(each.size for each in _RETIRED.copy()) > RETIRED_BYTES:
+        oldest = _RETIRED.popleft()
+        if oldest.context._jsc is not None:  # a stopped context has deleted it
+            oldest.destroy()

@@ -205,7 +205,7 @@ def _with_errors(errors: pa.RecordBatch, refused: pa.RecordBatch) -> pa.RecordBa
     ]
     letters = pa.record_batch([array.cast(field.type) for array, field in zip(missing, errors.schema, strict=True)],
                               schema=errors.schema)  # fmt: skip
-    return pa.concat_batches([errors, letters]).sort_by("document")
+    return pa.Table.from_batches([errors, letters]).combine_chunks().to_batches()[0].sort_by("document")
 
 
 def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:

@@ -1,4 +1,8 @@
-"""A `ColumnTask` as a function of Spark."""
+"""A `ColumnTask` as a function of Spark.
+
+It is declared non-deterministic. Of any other function Spark makes two calls when its value is filtered by: one for the
+filter, below, and one for the value.
+"""
 
 from __future__ import annotations
 
@@ -9,16 +13,26 @@ import pyarrow as pa
 from pyspark.sql import functions as sf
 
 from sardonyx.spark.column.task import ColumnTask
+from sardonyx.spark.versions import HAS_ARROW_UDF
 
-__all__ = ["column_function"]
+__all__ = ["column_function", "sql_function"]
 
 
 def column_function(task: ColumnTask) -> Any:
-    """What makes a column of columns.
+    """A function from columns to a column. They may be binary, string, int, bigint or boolean."""
+    if HAS_ARROW_UDF:
+        return sql_function(task)
+    from sardonyx.spark.pandas_bridge import lossless_udf
 
-    It is declared non-deterministic. Of any other function Spark makes two calls when its value is filtered by: one for
-    the filter, below, and one for the value.
-    """
+    return lossless_udf(task, task.kind)
+
+
+def sql_function(task: ColumnTask) -> Any:
+    """A UDF for `spark.udf.register`."""
+    if not HAS_ARROW_UDF:
+        from sardonyx.spark.pandas_bridge import plain_udf
+
+        return plain_udf(task, task.kind)
 
     # Spark reads from the annotations what it shall hand over, and shows the name in its plans.
     def sardonyx(columns: Iterator[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:

@@ -13,7 +13,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
-from pyspark.sql.types import TimestampType
 
 from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS, sharing
@@ -27,6 +26,7 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins.frames import ROWS, joined_frame
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
 from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.versions import to_arrow, try_timestamp
 from sardonyx.spark.worker import structs
 from sardonyx.system.storage import Location
 
@@ -128,7 +128,7 @@ class BatchJoins:
         parts = _witnesses(batch, index, self._settings, self._limits, arrival_us, columns).persist()
         try:
             rows = _errors(parts)
-            witnesses = parts.where("witnesses IS NOT NULL").toArrow()
+            witnesses = to_arrow(parts.where("witnesses IS NOT NULL"))
         finally:
             parts.unpersist()
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
@@ -149,7 +149,7 @@ def _witnesses(
     payload, document_id, stream, timestamp = columns
     task = WitnessTask(index.reference(), {"cost_limit": limits.cost_limit, **settings}, arrival_us)
     texts = as_text(document_id), as_text(stream)
-    happened = as_column(timestamp).try_cast(TimestampType())
+    happened = sf.unix_micros(try_timestamp(as_column(timestamp)))
     undated = as_column(timestamp).isNotNull() & happened.isNull()
     apart = column_function(task)(as_column(payload), *texts, happened, undated)
     named = documents.select(texts[0].alias("document_id"), texts[1].alias("stream"), apart.alias("parts"))
@@ -158,7 +158,7 @@ def _witnesses(
 
 def _errors(parts: DataFrame) -> list[pa.RecordBatch]:
     """Documents that cannot be joined, and joins that failed on one, as rows of `ROWS`."""
-    found = parts.select("document_id", sf.inline("errors")).toArrow().combine_chunks()
+    found = to_arrow(parts.select("document_id", sf.inline("errors"))).combine_chunks()
     return [_rows(batch, error=_reasons(batch)) for batch in found.to_batches()]
 
 

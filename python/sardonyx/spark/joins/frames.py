@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -13,6 +12,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import ArrayType, StructField, StructType
 
 from sardonyx.spark.schemas import JOINED, arrow_type
+from sardonyx.spark.versions import from_arrow
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, row_bytes, spans, structs
 
 __all__ = ["ROWS", "joined_frame"]
@@ -30,24 +30,14 @@ _GROUPS = StructType([JOINED["result"], StructField("rows", ArrayType(_OTHERS))]
 
 def joined_frame(spark: SparkSession, batches: Iterable[pa.RecordBatch]) -> DataFrame:
     """Batches of `ROWS` as a DataFrame of `schemas.JOINED`. Large results are expanded by executors, row by row."""
-    # Spark reads no further than the first empty batch, and makes nothing of no batch at all.
     full = [batch for batch in batches if batch.num_rows]
     if not full:
-        return _frame(spark, [], JOINED)
+        return from_arrow(spark, _FLAT.empty_table(), JOINED)
     weights = sum(pc.sum(row_bytes(batch, "result")).as_py() - ROW_BYTES * batch.num_rows for batch in full)
     if weights <= OUTPUT_BYTES:
-        return _frame(spark, pa.Table.from_batches(full).cast(_FLAT), JOINED)
+        return from_arrow(spark, pa.Table.from_batches(full).cast(_FLAT), JOINED)
     groups = pa.Table.from_batches([part for batch in full for part in _grouped(batch)])
-    return _frame(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED.names)
-
-
-def _frame(spark: SparkSession, rows: Any, schema: StructType) -> DataFrame:
-    # `createDataFrame` makes its session the active one of the process, even a micro-batch's private session.
-    active = SparkSession._activeSession
-    try:
-        return spark.createDataFrame(rows, schema)
-    finally:
-        SparkSession._activeSession = active
+    return from_arrow(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED.names)
 
 
 def _grouped(rows: pa.RecordBatch) -> Iterator[pa.RecordBatch]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import StringType, TimestampType
+from pyspark.sql.types import StringType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
@@ -19,6 +19,7 @@ from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.versions import in_session, try_timestamp
 from sardonyx.system.locations import uri_scheme
 
 __all__ = ["source_documents"]
@@ -49,9 +50,7 @@ def source_documents(spark: SparkSession, settings: PipelineSettings) -> DataFra
     private = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
     for name, value in _SQL_SETTINGS.items():
         private.conf.set(name, settings.spark.get(name, value))
-    plan = _documents(private, settings)._jdf.queryExecution().analyzed()
-    datasets = getattr(spark._jvm, "org.apache.spark.sql.classic.Dataset")
-    return DataFrame(datasets.ofRows(spark._jsparkSession, plan), spark)
+    return in_session(spark, _documents(private, settings))
 
 
 def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
@@ -121,7 +120,7 @@ def _unpacked(files: DataFrame, columns: dict[str, Column], reader: FileReader, 
 def _in_session_zone(documents: DataFrame) -> DataFrame:
     """Give timestamps without a zone that of the private session; joins would read them in the caller's."""
     given = sf.col("timestamp")
-    instant = given.try_cast(TimestampType())
+    instant = try_timestamp(given)
     if isinstance(documents.schema["timestamp"].dataType, StringType):  # invalid text stays, to be reported
         instant = sf.coalesce(sf.date_format(instant, "yyyy-MM-dd HH:mm:ss.SSSSSSXXX"), given)
     return documents.withColumn("timestamp", instant)

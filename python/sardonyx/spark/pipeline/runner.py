@@ -240,13 +240,11 @@ def _run_stream(
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:
     """Evaluate the results if the sink did not: Delta skips a replayed batch, and `counts.get` would block forever."""
-    assert counts._jo is not None
-    observed, deadline = counts._jo.future(), time.monotonic() + OBSERVATION_WAIT_S
-    while not observed.isCompleted():
-        if time.monotonic() > deadline:
-            results.write.save(format="noop", mode="append")
-            return
-        time.sleep(0.005)
+    waiting = threading.Thread(target=lambda: counts.get, daemon=True)
+    waiting.start()
+    waiting.join(OBSERVATION_WAIT_S)
+    if waiting.is_alive():
+        results.write.save(format="noop", mode="append")
 
 
 def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Callable[[], None]) -> None:

@@ -47,6 +47,7 @@ from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
+from sardonyx.spark.versions import to_arrow
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import open_folder
 
@@ -271,7 +272,7 @@ class SparkRunner:
         if known is None or known[0] != broker.generation:
             generation = broker.generation
             published = publish_generation(broker, self._home / name)
-            known = self._indexes[name] = (generation, ShippedIndex(published, self.settings.limits))
+            known = self._indexes[name] = (generation, ShippedIndex(published, self.settings.limits, transient=True))
             clean(self._home / name)
         return known[1]
 
@@ -301,7 +302,7 @@ class SparkRunner:
             is_whole = False
             while not is_whole:
                 task = self._task()
-                routed = batch.mapInArrow(task.records, ROUTED).toArrow()["routed"]
+                routed = to_arrow(batch.mapInArrow(task.records, ROUTED))["routed"]
                 self._confirm_inputs()
                 is_whole = routed.null_count == 0
                 joined = self._joined(batch, batch_id, task) if has_joins and is_whole else []
@@ -330,10 +331,10 @@ class SparkRunner:
         generation = pin(self._home / "population", self._home, batch_id)
         index = self._indexes["population"][1]
         if index.generation != generation:  # the batch is repeated
-            index = ShippedIndex(generation, self.settings.limits)
+            index = ShippedIndex(generation, self.settings.limits, transient=True)
         documents = batch.mapInArrow(task.documents, DOCUMENT_COLUMNS)
         columns = ("payload", "document_id", "stream", "timestamp")
-        rows = only_of_joins(self._joins.joined(documents, batch_id, index, columns)).toArrow().to_pylist()
+        rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns))).to_pylist()
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)
         return [_record(row) for row in rows]

@@ -146,7 +146,7 @@ class EachBatch:
             population = self._followed.population(generation)
             for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
                 _LOG.warning(problem)
-            self.matcher = Matcher(population, self._limits, self._rule)
+            self.matcher = Matcher(population, self._limits, self._rule, transient=True)
         payload, document_id, stream, _ = self._columns
         has_joins = self._joins is not None and (generation.joins > 0 or oldest_batch(self._home) is not None)
         caches = has_joins and not batch.is_cached

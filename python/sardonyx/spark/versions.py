@@ -1,0 +1,112 @@
+"""The differences between Spark 3.5, 4.0 and later, and between classic Spark and Spark Connect."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Any
+
+import pyarrow as pa
+import pyspark
+from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as sf
+from pyspark.sql.pandas.types import to_arrow_schema
+from pyspark.sql.types import StructType, TimestampType
+
+from sardonyx.errors import MissingExtraError
+
+__all__ = [
+    "HAS_ARROW_UDF",
+    "SPARK",
+    "add_file",
+    "apply_in_arrow",
+    "from_arrow",
+    "in_session",
+    "is_connect",
+    "to_arrow",
+    "try_timestamp",
+]
+
+SPARK = tuple(map(int, pyspark.__version__.split(".")[:2]))
+"""PySpark's major and minor version."""
+
+if SPARK < (3, 5):
+    raise MissingExtraError(f"sardonyx.spark needs Spark 3.5 or later; {pyspark.__file__} is {pyspark.__version__}")
+
+HAS_ARROW_UDF = hasattr(sf, "arrow_udf")
+"""From 4.1 on. Before, columns pass through `sardonyx.spark.pandas_bridge`."""
+
+
+def is_connect(spark: SparkSession) -> bool:
+    """Whether a session is one of Spark Connect, which has no `SparkContext` and no JVM."""
+    return type(spark).__module__.startswith("pyspark.sql.connect")
+
+
+def add_file(spark: SparkSession, path: str) -> None:
+    """Send a file to all executors for the rest of the session. Its name must identify its content."""
+    if SPARK >= (4, 0) or is_connect(spark):
+        spark.addArtifacts(path, file=True)
+    elif not os.path.exists(pyspark.SparkFiles.get(os.path.basename(path))):
+        spark.sparkContext.addFile(path)
+
+
+def to_arrow(frame: DataFrame) -> pa.Table:
+    """`DataFrame.toArrow`."""
+    if SPARK >= (4, 0):
+        return frame.toArrow()
+    batches = frame._collect_as_arrow()  # type: ignore[operator]
+    return pa.Table.from_batches(batches) if batches else to_arrow_schema(frame.schema).empty_table()
+
+
+def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> DataFrame:
+    """`SparkSession.createDataFrame` of an Arrow table that has exactly the types of `schema`."""
+    # Spark reads no further than the first empty batch, and makes nothing of no batch at all.
+    batches = [batch for batch in table.to_batches() if batch.num_rows]
+    if batches and SPARK < (4, 0):
+        from pyspark.sql.pandas.serializers import ArrowStreamSerializer
+
+        jvm: Any = spark._jvm
+        sql = jvm.PythonSQLUtils
+        sent = spark.sparkContext._serialize_to_jvm(
+            batches, ArrowStreamSerializer(), sql.readArrowStreamFromFile, jvm.ArrowIteratorServer
+        )
+        return DataFrame(sql.toDataFrame(sent, schema.json(), spark._jsparkSession), spark)
+    # `createDataFrame` makes its session the active one of the process, even a micro-batch's private session.
+    active = SparkSession._activeSession
+    try:
+        return spark.createDataFrame(pa.Table.from_batches(batches) if batches else [], schema)
+    finally:
+        SparkSession._activeSession = active
+
+
+def apply_in_arrow(grouped: Any, function: Callable[[pa.Table], pa.Table], schema: StructType) -> DataFrame:
+    """`GroupedData.applyInArrow`. On 3.5, strings must be valid UTF-8, and integers beside nulls below 2**53."""
+    applied: DataFrame
+    if SPARK >= (4, 0):
+        applied = grouped.applyInArrow(lambda table: function(table), schema)
+    else:
+        from sardonyx.spark.pandas_bridge import to_pandas
+
+        given = to_arrow_schema(grouped._df.schema)
+        applied = grouped.applyInPandas(
+            lambda rows: to_pandas(function(pa.Table.from_pandas(rows, given, preserve_index=False))), schema
+        )
+    return applied
+
+
+def try_timestamp(column: Column) -> Column:
+    """`Column.try_cast` to a timestamp with a time zone."""
+    if SPARK >= (4, 0):
+        return column.try_cast(TimestampType())
+    jvm: Any = SparkSession.active()._jvm
+    sql = jvm.org.apache.spark.sql
+    cast = column.cast(TimestampType())._jc.expr()  # type: ignore[operator]
+    mode = sql.catalyst.expressions.EvalMode.TRY()
+    return Column(sql.Column(cast.copy(cast.child(), cast.dataType(), cast.timeZoneId(), mode)))
+
+
+def in_session(spark: SparkSession, frame: DataFrame) -> DataFrame:
+    """A DataFrame that another classic session has analysed, to be run by this one."""
+    name = "org.apache.spark.sql.classic.Dataset" if SPARK >= (4, 0) else "org.apache.spark.sql.Dataset"
+    plan = frame._jdf.queryExecution().analyzed()
+    return DataFrame(getattr(spark._jvm, name).ofRows(spark._jsparkSession, plan), spark)
