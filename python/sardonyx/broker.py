@@ -22,6 +22,7 @@ from sardonyx import _core, compat
 from sardonyx.compat.members import OldBroker
 from sardonyx.compat.settings import old_schema
 from sardonyx.errors import (
+    DocumentError,
     IndexFormatError,
     SardonyxError,
     SettingsError,
@@ -49,6 +50,7 @@ __all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 
 _PUBLISH_DOCUMENTS = 1024
 """How many documents `publish_many` gathers at a time; enough to keep all threads at work, little to hold."""
+_NO_MATCH = PublishReport((), (), 1)
 _MANY_TRIED_ALWAYS = 100
 _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_many` says why; of the others how many they are."""
@@ -385,10 +387,13 @@ class Broker(OldBroker):
         '/shop/item'
         """
         payload, stream, name = payloads.single(document)
-        with payloads.named(name):
+        try:  # `payloads.named` would cost as much as a small document
             if not nodes:
                 return self._index.match(payload, stream, self._matcher)
             found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit)
+        except DocumentError as error:
+            error.document_id = name
+            raise
         return [MatchResult(who, tuple(MatchedNode(**node) for node in selected)) for who, selected in found]
 
     def results(self, document: Document | bytes | str) -> list[tuple[str, str | None]]:
@@ -403,8 +408,11 @@ class Broker(OldBroker):
         [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
         """
         payload, stream, name = payloads.single(document)
-        with payloads.named(name):
+        try:
             return self._index.results(payload, stream, self._matcher, self._index.view())
+        except DocumentError as error:
+            error.document_id = name
+            raise
 
     def match_batch(
         self, documents: Any, *, streams: Sequence[str | None] | None = None, threads: int | None = None
@@ -481,7 +489,8 @@ class Broker(OldBroker):
         >>> report.notifications[0].documents, report.notifications[0].result
         (('o1', 's1'), '<result><order><sku>K</sku></order><ship><sku>K</sku></ship></result>')
         """
-        (document,) = payloads.published([document])
+        if not isinstance(document, Document):
+            (document,) = payloads.published([document])
         if timestamp is not None:
             document = replace(document, timestamp=timestamp)
         if stream is not None:
@@ -491,7 +500,9 @@ class Broker(OldBroker):
             # Where nothing goes wrong there is nothing to report but the notifications.
             with suppress(SardonyxError):
                 found, name, ids = self.results(document), document.document_id, self.notification_ids
-                ids.observe([(name, document.stream)] if found else ())
+                if not found:
+                    return _NO_MATCH
+                ids.observe([(name, document.stream)])
                 notifications = tuple(
                     Notification(name, who, ids.make(name, who, document.stream), result) for who, result in found
                 )

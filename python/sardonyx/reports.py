@@ -117,6 +117,8 @@ class MatchReport(OldDuration):
         [{'titles': '<titles><title>Emma</title></titles>'}, {}]
         """
         found: list[dict[str, str]] = [{} for _ in range(self.documents)]
+        if self.matches["result"].null_count == self.matches.num_rows:
+            return found
         made = self.matches.filter(pc.is_valid(self.matches["result"]))
         for batch in made.to_batches():
             rows, ids, texts = batch.columns
@@ -145,7 +147,7 @@ class MatchReport(OldDuration):
     def dead_letters(self, document_ids: Sequence[str] | None = None) -> list[DeadLetter]:
         """The errors as dead letters. `document_ids` names the documents; without it, they are called by their row."""
         letters = []
-        for error in self.errors.to_pylist():
+        for error in self.errors.to_pylist() if self.errors.num_rows else ():
             row = error.pop("document")
             letters.append(DeadLetter(document_id=str(row) if document_ids is None else document_ids[row], **error))
         return letters

@@ -19,6 +19,8 @@ from sardonyx.reports import ERRORS_SCHEMA, MATCHES_SCHEMA
 
 __all__ = ["Batch", "Part", "collect", "ids_by_row", "many", "named", "published", "single"]
 
+_NO_ERRORS = ERRORS_SCHEMA.empty_table()
+
 
 @dataclass(frozen=True, slots=True)
 class Part:
@@ -55,6 +57,8 @@ def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, s
         payload, stream, name = document.payload, document.stream, document.document_id
     else:
         payload, stream, name = document, None, None
+    if type(payload) is bytes:
+        return payload, stream, name
     if isinstance(payload, str):
         try:
             payload.encode()
@@ -111,7 +115,8 @@ def many(documents: Any, streams: Sequence[str | None] | None = None) -> Batch:
     unreadable: dict[int, EncodingError] = {}
     parts: list[Part] = []
     start = 0
-    for kind, group in groupby(payloads, key=_kind):
+    is_binary = set(map(type, payloads)) == {bytes}
+    for kind, group in [(bytes, iter(payloads))] if is_binary else groupby(payloads, key=_kind):
         run = list(group)
         if kind is str:
             for row, text in enumerate(run):
@@ -172,7 +177,7 @@ def _parts(array: pa.Array | pa.ChunkedArray, start: int, streams: Sequence[str 
     for chunk in array.chunks if isinstance(array, pa.ChunkedArray) else [array]:
         if len(chunk):
             here = None if streams is None else streams[start : start + len(chunk)]
-            named_streams = None if here is None or all(name is None for name in here) else pa.array(here, pa.string())
+            named_streams = None if here is None or here.count(None) == len(here) else pa.array(here, pa.string())
             parts.append(Part(start, chunk, named_streams))
         start += len(chunk)
     return parts
@@ -183,9 +188,11 @@ def collect(
 ) -> tuple[pa.Table, pa.Table]:
     """The tables of matches and errors, from what the core says of each part; rows are counted over the whole batch."""
     matches = [_shift(found, start, MATCHES_SCHEMA) for start, (found, _) in parts]
-    errors = [_shift(failed, start, ERRORS_SCHEMA) for start, (_, failed) in parts]
-    table = pa.Table.from_batches(matches, MATCHES_SCHEMA).unify_dictionaries()
-    failures = pa.Table.from_batches(errors, ERRORS_SCHEMA)
+    errors = [_shift(failed, start, ERRORS_SCHEMA) for start, (_, failed) in parts if len(failed)]
+    table = pa.Table.from_batches(matches, MATCHES_SCHEMA)
+    if len(matches) > 1:
+        table = table.unify_dictionaries()
+    failures = pa.Table.from_batches(errors, ERRORS_SCHEMA) if errors else _NO_ERRORS
     if unreadable:
         rows = failures.to_pylist()
         for row in rows:
@@ -209,11 +216,11 @@ def ids_by_row(matches: Any, rows: int) -> list[list[str]]:
 def _shift(said: Any, start: int, schema: pa.Schema) -> pa.RecordBatch:
     batch = said if isinstance(said, pa.RecordBatch) else pa.record_batch(said)
     # The core gives no results where there is no transformation.
-    given = batch.schema.names
-    columns = [
-        batch.column(item.name).cast(item.type) if item.name in given else _no_results(batch.num_rows, item.type)
-        for item in schema
-    ]
+    given = dict(zip(batch.schema.names, batch.columns, strict=True))
+    columns = []
+    for item in schema:
+        column = given[item.name] if item.name in given else _no_results(batch.num_rows, item.type)
+        columns.append(column if column.type == item.type else column.cast(item.type))
     if start:
         columns[0] = pc.add(columns[0], pa.scalar(start, pa.uint32()))
     return pa.RecordBatch.from_arrays(columns, schema=schema)
@@ -232,5 +239,5 @@ def _no_results(count: int, dictionary_type: pa.DictionaryType) -> pa.Dictionary
     if zeros.size < 4 * count:
         private = mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS
         _zeros = zeros = pa.py_buffer(mmap.mmap(-1, 4 * count, flags=private, prot=mmap.PROT_READ))
-    nothing = pa.array([], dictionary_type.value_type)
+    nothing = pa.nulls(0, dictionary_type.value_type)
     return pa.DictionaryArray.from_buffers(dictionary_type, count, [zeros, zeros], nothing)
