@@ -76,7 +76,9 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float)
         failures: AbstractContextManager[None] = nullcontext()
         if checkpoint is None:
             from sardonyx.routing.kafka.worker import Worker
+            from sardonyx.system.memory import tune_garbage_collector
 
+            tune_garbage_collector()
             runner = Worker(settings)
         else:
             load_spark()

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
+from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
 from sardonyx.model import DeadLetter, Document, Notification, in_utc
@@ -124,6 +125,7 @@ def _moment(text: str | None) -> datetime | None:
         return None
 
 
+@lru_cache(maxsize=16)  # under load, many records share a millisecond
 def _since_1970(microseconds: int | None) -> datetime | None:
     """None also for a time of no year, which producers can give to records."""
     try:
@@ -135,15 +137,12 @@ def _since_1970(microseconds: int | None) -> datetime | None:
 def notification(news: Notification) -> Record:
     """A notification as JSON; there may be many, and most differ in their ids only."""
     documents = ", ".join(map(_quoted, news.documents))
-    result = "null" if news.result is None else json.dumps(news.result)
+    result = "null" if news.result is None else _quoted(news.result)
     value = (
         f'{{"notification_id": "{news.notification_id}", "document_id": {_quoted(news.document_id)}, '
         f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]}}'
     )
     return Record("notifications", news.notification_id.encode(), value.encode())
-
-
-_quoted = lru_cache(maxsize=100_000)(json.dumps)
 
 
 def refusal(letter: DeadLetter) -> Record:

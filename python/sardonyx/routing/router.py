@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
 
@@ -201,6 +201,7 @@ class Router:
         letters = list(report.dead_letters)
         unread = {one.document_id for one in letters if one.subscription_id is None and one.kind in _LOCAL}
         records: list[Record] = []
+        links: dict[tuple[object, ...], list[tuple[str, Collection[str] | None]]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
             document, root = arrival.document, arrival.root or self.site
             # The site that published it could read it, and so may those behind this one.
@@ -217,21 +218,29 @@ class Router:
             if root not in self.sites.neighbours:
                 letters.append(DeadLetter.of(_unknown_root(document.document_id, root)))
                 continue
-            interested = _by_site(wanted_by).keys()
-            wanted_whole = {name.partition("\n")[0] for name in wanted_by}
-            for neighbour, behind in self.sites.behind(self.site, root).items():
-                takers = behind & interested
-                if not (takers or is_unread):
-                    continue
-                is_part = not is_unread and wanted_whole.isdisjoint(takers)
-                part = part_of(payload, takers, self.needs) if is_part else None
+            decision = (root, is_unread, *wanted_by)
+            if decision not in links:
+                links[decision] = list(self._links(root, wanted_by, is_unread))
+            for topic, takers in links[decision]:
+                part = part_of(payload, takers, self.needs) if takers else None
                 if part is None:
-                    records.append(Record(f"link.{neighbour}", key, payload, headers))
+                    records.append(Record(topic, key, payload, headers))
                 else:
-                    records.append(Record(f"link.{neighbour}", key, part[0], [*headers, ("parts", part[1].encode())]))
+                    records.append(Record(topic, key, part[0], [*headers, ("parts", part[1].encode())]))
         records += map(notification, report)
         records += map(refusal, letters)
         return records
+
+    def _links(
+        self, root: str, wanted_by: Sequence[str], is_unread: bool
+    ) -> Iterator[tuple[str, Collection[str] | None]]:
+        """The topics of the links that take a document; where a part is enough, with the sites that want it."""
+        interested = _by_site(wanted_by).keys()
+        wanted_whole = {name.partition("\n")[0] for name in wanted_by}
+        for neighbour, behind in self.sites.behind(self.site, root).items():
+            takers = behind & interested
+            if takers or is_unread:
+                yield f"link.{neighbour}", takers if not is_unread and wanted_whole.isdisjoint(takers) else None
 
     def _pass_on(self, arrivals: Sequence[Arrival]) -> list[Record]:
         """The records of documents that came in part: they go on to the sites that they are for, as they are.
@@ -293,9 +302,9 @@ class Router:
 
 def _for_subscribers(headers: Headers) -> Headers:
     """On a link `root-site` selects the tree; in `matched` it names the site where the document was published."""
-    named = dict(headers)
-    if "origin-site" not in named:
+    if headers[-1][0] != "origin-site":
         return headers
+    named = dict(headers)
     named["root-site"] = named.pop("origin-site")
     return list(named.items())
 

@@ -1,13 +1,24 @@
-"""Returning freed memory to the operating system."""
+"""The allocators and the garbage collector of this process."""
 
 from __future__ import annotations
 
 import ctypes
+import gc
 import sys
 
 from sardonyx import _core
 
-__all__ = ["release_memory"]
+__all__ = ["release_memory", "tune_garbage_collector"]
+
+_GC_THRESHOLDS = (5000, 1, 5)
+"""Fewer young collections, which scan batches that are about to end; full ones stay about as frequent."""
+
+
+def tune_garbage_collector() -> None:
+    """After start-up, exempt all existing objects from collections. Only for a process that Sardonyx owns."""
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(*_GC_THRESHOLDS)
 
 
 def release_memory() -> None:

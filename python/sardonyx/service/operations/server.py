@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import resource
 import socket
 import sys
@@ -18,6 +17,7 @@ from sardonyx.service.app import create_app
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.system.memory import tune_garbage_collector
 from sardonyx.system.shutdown import end_within
 
 __all__ = ["Server", "run"]
@@ -30,8 +30,6 @@ _SWITCH_SECONDS = 0.0005
 """Threads hand over the interpreter so often; by default a request may wait ten times as long for it."""
 _KEEP_SECONDS = 30
 """Longer than clients keep a connection: otherwise one may be closed at the moment when they use it again."""
-_GC_THRESHOLDS = (5000, 1, 5)
-"""Fewer young collections, which scan requests that are about to end; full ones stay about as frequent."""
 _FILES = 65_536
 _HEADER_SECONDS = 60.0
 """A connection that has sent no whole request for so long is closed."""
@@ -125,10 +123,7 @@ def run(settings: ServiceSettings, on_start: Callable[[str, str], None]) -> None
         service.claim()
 
         def started(address: str) -> None:
-            # What is there now stays; looking through it again would make requests wait.
-            gc.collect()
-            gc.freeze()
-            gc.set_threshold(*_GC_THRESHOLDS)
+            tune_garbage_collector()
             on_start(address, f"{settings.public_url or address}/sign-in?code={service.keys.sign_in_code()}")
 
         sys.setswitchinterval(_SWITCH_SECONDS)
