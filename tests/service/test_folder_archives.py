@@ -72,3 +72,11 @@ def test_statements_in_a_zip_get_the_ids_of_their_profile(tmp_path):
 def test_a_wrong_record_is_refused_in_the_settings(given):
     with pytest.raises(SettingsError, match="record"):
         SourceSettings(**given)
+
+
+def test_a_file_of_one_document_is_read_once(tmp_path, monkeypatch):
+    reads, items = [], folders.FileReader.items
+    monkeypatch.setattr(folders.FileReader, "items", lambda *given, **more: reads.append(1) or items(*given, **more))
+    with watched(tmp_path) as poll:
+        assert poll({"a.xml": SHIP}, age=3) == (["a.xml"], [])
+    assert len(reads) == 1

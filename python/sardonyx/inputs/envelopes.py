@@ -69,4 +69,7 @@ def root_name(payload: bytes | str) -> str | None:
     if isinstance(head, bytes):
         wide = {codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16", b"<\0": "utf-16le", b"\0<": "utf-16be"}
         head = head.decode(wide.get(head[:2], "utf-8"), "replace")
-    return next((found[1].rpartition(":")[2] for found in _MARKUP.finditer(head) if found[1]), None)
+    for found in _MARKUP.finditer(head):
+        if found[1]:
+            return found[1].rpartition(":")[2]
+    return None

@@ -144,8 +144,9 @@ def as_bytes(payload: bytes | str | None) -> bytes:
     """
     if isinstance(payload, str):
         # Text may say how it was encoded once; its bytes are UTF-8 now.
-        start = _ENCODING.sub(r"\1", payload[:_DECLARATION])
-        return (start + payload[_DECLARATION:]).encode("utf-8", "surrogatepass")
+        if declared := _ENCODING.match(payload, 0, _DECLARATION):
+            payload = declared[1] + payload[declared.end() :]
+        return payload.encode("utf-8", "surrogatepass")
     return payload or b""
 
 

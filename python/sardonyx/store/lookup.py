@@ -12,6 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx.model import Document
 from sardonyx.store import notifications, tables
+from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import is_storable
 from sardonyx.store.publishing import Transaction
@@ -88,7 +89,7 @@ class Lookup:
         ]
         if rows:
             with self._connection(writes=True) as connection:
-                connection.exec_driver_sql(_ADD_ALIASES[connection.dialect.name], (json.dumps(rows),))
+                engines.execute(connection, _ADD_ALIASES[connection.dialect.name], json.dumps(rows))
 
     def without_aliases(self, stream: str, newest: int) -> Iterator[list[Found]]:
         """Those of a stream's newest documents that `add_aliases` was not called for, some at a time."""
@@ -105,8 +106,8 @@ class Lookup:
         if not wanted:
             return set()
         with self._connection() as connection:
-            found = connection.exec_driver_sql(_KNOWN_ALIASES[connection.dialect.name], (json.dumps(list(wanted)),))
-            return {wanted[alias] for (alias,) in found.all()}
+            found = engines.execute(connection, _KNOWN_ALIASES[connection.dialect.name], json.dumps(list(wanted)))
+            return {wanted[alias] for (alias,) in found.fetchall()}
 
     def referring_to(self, stream: str | None, stated: StatedId) -> list[Found]:
         """The documents that refer to an id."""

@@ -10,6 +10,7 @@ from itertools import islice
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
+from pydantic_core import from_json
 
 from sardonyx.model import Document
 from sardonyx.service.problems import Problem
@@ -18,34 +19,50 @@ __all__ = ["MEDIA_TYPES", "count_lines", "read_lines"]
 
 MEDIA_TYPES = ("application/x-ndjson", "application/jsonl", "application/json-lines")
 
-_LINE = re.compile(rb"\S[^\n]*")
+_NOT_BLANK = re.compile(rb"\S")
 _LONG_BYTES = 1024 * 1024
 _FLAT = re.compile(rb'(?:[^"]{0,1000}"[^"\\]*+(?:\\.[^"\\]*+)*+"){1,6}[^"]{0,1000}')
 _FIELDS = TypeAdapter(dict[str, bytes | None])
 
 
+def _spans(body: bytes) -> Iterator[tuple[int, int]]:
+    """Start and end of each non-blank line. `find` is vectorised, unlike a regular expression."""
+    end = 0
+    while first := _NOT_BLANK.search(body, end):
+        if (end := body.find(b"\n", first.end())) < 0:
+            end = len(body)
+        yield first.start(), end
+
+
 def count_lines(body: bytes, limit: int) -> int:
     """The number of non-blank lines; counting stops beyond `limit`."""
-    return sum(1 for _ in islice(_LINE.finditer(body), limit + 1))
+    return sum(1 for _ in islice(_spans(body), limit + 1))
 
 
-def read_lines(body: bytes, document_bytes: int) -> Iterator[Document]:
+def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Document]:
     """A document for each non-blank line, with an empty id if it has none. Raises `Problem`."""
-    for line in _LINE.finditer(body):
+    for start, end in _spans(body):
         try:
-            is_long = line.end() - line.start() > _LONG_BYTES
-            fields = _long_line(line[0], document_bytes) if is_long else json.loads(line[0])
+            is_long = end - start > _LONG_BYTES
+            fields = _long_line(body[start:end], document_bytes) if is_long else _short_line(body[start:end])
             payload, name = fields.pop("payload"), fields.pop("document_id", None)
             moment = fields.pop("timestamp", None)
             if fields:
                 raise ValueError(f"unknown field {next(iter(fields))[:100]!r}")
             if payload is None and not name:
                 raise KeyError
-            yield Document(name or "", payload, None, None if moment is None else datetime.fromisoformat(moment))
+            yield Document(name or "", payload, stream, None if moment is None else datetime.fromisoformat(moment))
         except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
             reason = "`payload` is missing" if isinstance(error, KeyError) else str(error)
-            number = body.count(b"\n", 0, line.start()) + 1
+            number = body.count(b"\n", 0, start) + 1
             raise Problem(422, "invalid_line", f"line {number}: {reason}", line=number) from None
+
+
+def _short_line(line: bytes) -> Any:
+    try:
+        return from_json(line, cache_strings="keys")
+    except ValueError:
+        return json.loads(line)  # slower, but it accepts a byte order mark and lone surrogates
 
 
 def _long_line(line: bytes, document_bytes: int) -> dict[str, Any]:

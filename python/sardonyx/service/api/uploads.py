@@ -164,8 +164,7 @@ class Upload:
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
         self._check_count(lines.count_lines(body, settings.limits.request_documents))
-        for document in lines.read_lines(body, settings.broker.limits.document_bytes):
-            yield replace(document, stream=self._stream)
+        return lines.read_lines(body, self._stream, settings.broker.limits.document_bytes)
 
     def _decoded(self, payload: bytes) -> Document:
         if len(payload) <= self._service.settings.broker.limits.document_bytes:
@@ -177,7 +176,7 @@ class Upload:
         intake, given, payload = self._service.intake, document.document_id, document.payload or b""
         limit = self._service.settings.broker.limits.document_bytes
         name = given or _hash(payload)
-        whole = [document if given else replace(document, document_id=name)]
+        whole = [document if given else Document(name, document.payload, self._stream, document.timestamp)]
         is_envelope = intake.may_be_envelope(self._stream, payload)
         if (given and not is_envelope) or len(payload) > limit:
             return whole
@@ -198,7 +197,8 @@ class Upload:
                 own = f"{given}#{position}" if position else given
                 found[position] = replace(each, document_id=own, has_stated_id=False)
             elif not is_envelope and isinstance(each, Incoming):
-                return [replace(each, timestamp=document.timestamp, former_id=name)]
+                fields = (each.document_id, payload, self._stream, document.timestamp)
+                return [Incoming(*fields, each.facts, each.has_stated_id, former_id=name)]
         if is_envelope:  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
         return [replace(each, timestamp=document.timestamp) for each in found]

@@ -78,7 +78,7 @@ def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, lookup: L
         for position in positions:
             document = documents[position]
             if position in candidates:
-                name = _unique_id(document, candidates[position], profile_of(stream), taken)
+                name = _unique_id(document, candidates[position], profile_of(stream), taken, lookup)
                 if name != document.document_id and isinstance(document, Incoming):
                     result[position] = replace(document, document_id=name, has_stated_id=False)
             taken.setdefault(result[position].document_id, document)
@@ -91,18 +91,18 @@ class _Candidates(NamedTuple):
     stated: str
     former: str
     longer: str
-    by_content: str
-    """As sources name a reused id."""
 
 
 def _candidates(document: Incoming) -> _Candidates:
     name = document.document_id
     stem = name if len(name.encode()) <= LONGEST_NAME - 40 else fingerprint(name)
     longer = f"{stem}~{fingerprint(_origin(document.facts))}"
-    return _Candidates(name, document.former_id or name, longer, f"{name}#{fingerprint(as_bytes(document.payload))}")
+    return _Candidates(name, document.former_id or name, longer)
 
 
-def _unique_id(document: Document, ids: _Candidates, profile: Profile | None, taken: Mapping[str, Document]) -> str:
+def _unique_id(
+    document: Document, ids: _Candidates, profile: Profile | None, taken: Mapping[str, Document], lookup: Lookup
+) -> str:
     if ids.former in taken and taken[ids.former].payload == as_bytes(document.payload):
         return ids.former
     if profile is None or not (profile.document.sender or profile.document.qualifiers):
@@ -112,7 +112,8 @@ def _unique_id(document: Document, ids: _Candidates, profile: Profile | None, ta
     holder = taken.get(ids.stated)
     if holder is None or _origin(facts_of(holder, profile)) == _origin(facts_of(document, profile)):
         return ids.stated
-    return ids.by_content if ids.by_content in taken else ids.longer
+    by_content = f"{ids.stated}#{fingerprint(as_bytes(document.payload))}"  # as sources name a reused id
+    return by_content if by_content in taken or lookup.by_ids(document.stream, [by_content]) else ids.longer
 
 
 def _origin(facts: Facts | None) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
@@ -76,8 +76,12 @@ class References:
 
     def __init__(self, streams: Streams, lookup: Lookup) -> None:
         self.streams, self.lookup = streams, lookup
-        # Many references may lead to one large envelope.
-        self._read_messages = lru_cache(2)(partial(_read_messages, streams))
+        self._followed: set[str | None] = set()
+
+    @cached_property
+    def _read_messages(self) -> Callable[[str | None, bytes], list[Facts]]:
+        """Many references may lead to one large envelope."""
+        return lru_cache(2)(partial(_read_messages, self.streams))
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""
@@ -105,6 +109,8 @@ class References:
     def stated_ids(self, document: Document) -> tuple[list[StatedId], list[StatedId]]:
         """The ids that a document states, at least one, and those that it refers to."""
         messages = self._messages(document)
+        if len(messages) == 1 and not messages[0].references:
+            return [(messages[0].sender, messages[0].document_id or "")], []
         stated = [(own.sender, own.document_id or "") for own in messages] or [(None, "")]
         return stated, [each[:2] for own in messages for each in own.references][-_REFERENCES:]
 
@@ -136,8 +142,11 @@ class References:
 
     def are_followed(self, stream: str | None) -> bool:
         """Whether references count in a stream."""
-        profile = self.streams.profile(stream)
-        return bool(profile and profile.document.references and self.streams.settings.stream(stream).follow_references)
+        if stream not in self._followed:
+            profile = self.streams.profile(stream)
+            if profile and profile.document.references and self.streams.settings.stream(stream).follow_references:
+                self._followed.add(stream)
+        return stream in self._followed
 
     def _facts(self, document: Document) -> Facts | None:
         return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None

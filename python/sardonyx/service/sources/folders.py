@@ -171,7 +171,7 @@ class FolderReader:
         # Size, time, hash, and the last number of a document when that was published.
         *_, published, number = self._memory.items.get(file.name, "").rjust(3).split(" ")
         with open(file.path, "rb") as opened:
-            content = yield from self._inspect(opened, has_time)
+            content, kept = yield from self._inspect(opened, has_time)
             known.is_broken = content is None
             if content is None:
                 return
@@ -179,7 +179,7 @@ class FolderReader:
                 if _mark(os.fstat(opened.fileno())) != file.mark:
                     return  # it is being written again
                 opened.seek(0)
-                for item in self._reader.items(opened, file.path):
+                for item in kept or self._reader.items(opened, file.path):
                     # The unchanged members and records of a changed file are duplicates.
                     since = int(number or 0) if published and not item.suffix else 0
                     self._add(file.name + item.suffix, item.payload, since)
@@ -187,14 +187,19 @@ class FolderReader:
         del self._unfinished[file.name]
         self._batch.marks[file.name] = f"{file.mark} {content}"
 
-    def _inspect(self, opened: IO[bytes], has_time: bool) -> Generator[int, None, str | None]:
-        """The hash of a file's content; None if it has time left and looks unfinished. Yields as `_read`."""
+    def _inspect(self, opened: IO[bytes], has_time: bool) -> Generator[int, None, tuple[str | None, list[Item]]]:
+        """The hash of a file's content; None if it has time left and looks unfinished. Yields as `_read`.
+
+        If the file is one document, that is returned too. Archives and dumps may not fit in memory.
+        """
         digest, last = hashlib.blake2b(digest_size=8), None  # of one document, this is its `fingerprint`
         for last in self._reader.items(opened, "", on_skip=lambda _: None):
             digest.update(last.suffix.encode())
             digest.update(last.payload if isinstance(last.payload, bytes) else last.payload.kind.encode())
             yield _size(last)
-        return None if has_time and last is not None and not self._ends_well(last) else digest.hexdigest()
+        if has_time and last is not None and not self._ends_well(last):
+            return None, []
+        return digest.hexdigest(), [last] if last and not last.suffix and isinstance(last.payload, bytes) else []
 
     def _ends_well(self, last: Item) -> bool:
         if isinstance(last.payload, DocumentError):

@@ -127,9 +127,7 @@ class Checkpoint:
         if query_id in self._entered:
             return
         if batch_id > 0 and query_id is not None and self._predates(spark, query_id):
-            _LOG.warning(
-                "%s is first used by batch %s: earlier ones were not matched with it", self.folder, batch_id
-            )
+            _LOG.warning("%s is first used by batch %s: earlier ones were not matched with it", self.folder, batch_id)
             loss = None
         else:
             loss = self._check(batch_id, query_id)
