@@ -169,7 +169,7 @@ def run(full: bool) -> Iterator[Figure]:
         report = broker.register_many(table(queries).append_column("language", [[language] * count]))
         assert not report.refused, (shape, report.refused[:1])
         taken = cpu_us(broker)
-        assert not broker.match(DOCUMENT).subscription_ids, shape
+        assert not broker.match(DOCUMENT), shape
         within += taken <= _BAR * bare
         yield Figure("shapes", shape, taken / bare, "times the bare parse", details={"ns_each": taken * 1000 / count})
     yield Figure("shapes", f"at most {_BAR:g} times the bare parse", within / len(SHAPES), "", bar=0.9, at_least=True)

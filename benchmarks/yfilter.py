@@ -14,8 +14,6 @@ from benchmarks.population import bare_parse_ms, time_population
 __all__ = ["run"]
 
 _AXIS = "queries"
-_YFILTER_MS = {"distinct paths": 5.0, "two predicates": 27.0, "one nested path": 10.0}
-"""YFilter 1.0 (Java), side by side with Sardonyx on one machine, 500 documents, the largest number of queries."""
 
 
 def _curve(
@@ -31,8 +29,6 @@ def _curve(
         # The aims are of a machine with two processors.
         yield Figure(name, "warm, all processors", timing.all_ms, "ms/document", warm_bar, at=size, axis=_AXIS)
         yield Figure(name, "cold, all processors", timing.cold_ms, "ms/document", cold_bar, at=size, axis=_AXIS)
-        if largest and kind in _YFILTER_MS:
-            yield Figure(name, "YFilter 1.0, recorded, against ours", _YFILTER_MS[kind] / timing.warm_ms, "times")
 
 
 def _beside_loops(queries: list[str], documents: list[bytes]) -> Iterator[Figure]:

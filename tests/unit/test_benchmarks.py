@@ -10,9 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from benchmarks import endpoints, joins, relational, transformations
+from benchmarks import contenders, corpora, endpoints, events, joins, relational, transformations
 from benchmarks.__main__ import BENCHMARKS
 from benchmarks.measure import Figure, median_ms, write
+from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.sql_plans import PLANS
 from benchmarks.population import bare_parse_ms, time_population
 
@@ -139,3 +140,24 @@ def test_each_benchmark_can_be_loaded(name: str) -> None:
     if name in ("beside", "stock"):
         pytest.importorskip("mokaccino", reason="the extra bench is not installed")
     assert callable(import_module(f"benchmarks.{name}").run)
+
+
+def test_contenders_are_compared_by_their_answers() -> None:
+    work = events.orders(30, items=2, count=6)
+    wanted = [
+        [number for number, rule in enumerate(work.rules) if all(event[name] in rule[name] for name in rule)]
+        for event in work.events
+    ]
+    assert list(map(len, wanted)) == [1, 0] * 3
+    with contenders.sardonyx(sys.executable, work.queries, work.documents) as ours:
+        assert ours.answers == wanted
+        both = {"ours": ours, "lxml": contenders.Local(LxmlLoop(work.queries).match, work.documents[:2])}
+        contenders.require_same_answers(both)
+        assert contenders.interleaved_us(both, 1).keys() == both.keys()
+        with pytest.raises(AssertionError, match=r"document 0: idle finds \[\], ours \[\d+\]"):
+            contenders.require_same_answers({**both, "idle": contenders.Local(lambda _: [], work.documents)})
+
+
+def test_the_filters_of_a_corpus_reach_its_leaves() -> None:
+    document = b"<a xmlns='urn:a'><b xmlns=''>value 1</b><c>x</c><c>value 2</c><d/></a>"
+    assert LxmlLoop(*corpora.leaf_filters([document], 4)).match(document) == [1, 2]
