@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import bz2
+import gzip
+import io
+import lzma
+import zipfile
 from datetime import UTC, datetime
 
 import pytest
@@ -14,6 +19,7 @@ from spark_support import SUBSCRIPTIONS, drop, mixed_documents
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
+from sardonyx.spark.column import compressed
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
 
@@ -182,7 +188,7 @@ def test_refused_subscriptions_and_joins_are_told_of(spark):
 
 def test_other_types_are_refused_by_name(spark):
     frame = spark.range(1).select(matcher([("a", "/a")])("id", document_id="id"))
-    with pytest.raises(Exception, match="the payload is a column of int64; it has to be binary or string"):
+    with pytest.raises(Exception, match=r"the payload is a column of (int64|bigint); it has to be binary or string"):
         frame.collect()
 
 
@@ -239,3 +245,74 @@ def test_ids_with_the_stream_are_the_brokers(spark):
     broker.register_many(given)
     assert found == {each.notification_id for each in broker.publish_many(Document(*row) for row in rows)}
     assert len(found) == 5
+
+
+def test_the_sql_function_gives_the_values_of_the_column(spark, orders):
+    matches = matcher(ORDERS)
+    matches.register("order_matches")
+    frame = orders.selectExpr("*", "nullif(n, 9) AS number")
+    calls = {
+        "payload, `the id`, topic": matches("payload", document_id="the id", stream="topic"),
+        "binary(payload), number": matches("payload", document_id="number"),
+        "payload, n, null": matches("payload", document_id="n"),
+    }
+    for arguments, column in calls.items():
+        assert frame.selectExpr(f"order_matches({arguments})").collect() == frame.select(column).collect()
+    query = "SELECT n, subscription_id FROM {orders} LATERAL VIEW inline(order_matches(payload, n).notifications) x"
+    assert sorted(map(tuple, spark.sql(query, orders=orders).collect())) == [
+        (7, "big"), (7, "copy"), (9, "copy"), (10, "copy")
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [(pa.array(["<a/>"]), "two or three arguments"), ((pa.array(["<a/>"]), pa.array([1.5])), "cast it to string")],
+)
+def test_wrong_sql_arguments_are_named(spark, arguments, message):
+    with pytest.raises(SettingsError, match=message):
+        list(MatchTask(matcher([("a", "/a")]).index.reference())([arguments]))
+
+
+def _zip(*members: bytes) -> bytes:
+    with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
+        for number, member in enumerate(members):
+            archive.writestr(f"{number}.xml", member)
+    return file.getvalue()
+
+
+def test_compressed_payloads_are_unpacked_within_the_limits(spark):
+    plain = b"<a>1</a>"
+    good = [plain, pa.compress(plain, "zstd", asbytes=True), _zip(plain)]
+    good += [module.compress(plain) for module in (gzip, bz2, lzma)]
+    bad = {
+        gzip.compress(plain)[:-9]: "source",
+        gzip.compress(b"<a>" + b" " * 10**6 + b"</a>"): "limit",
+        gzip.compress(gzip.compress(plain)): "limit",
+        gzip.compress(b"<a"): "not_well_formed",
+        _zip(plain, plain): "encoding",
+        _zip(): "encoding",
+        None: "missing_payload",
+        b"": "not_well_formed",
+    }
+    frame = spark.createDataFrame(list(enumerate([*good, *bad])), "id int, payload binary").coalesce(1)
+    limits = Limits(document_bytes=10_000, archive_depth=1)
+    population = prepare([("a", "/a"), ("j", "/a[text()->v] JOIN{v = w, INF} /a[text()->w]", "xscl")])
+    values = [row[0] for row in frame.select(matcher(population, limits=limits)("payload", document_id="id")).collect()]
+    assert [len(value.notifications) for value in values] == [1] * len(good) + [0] * len(bad)
+    assert [value.error.kind for value in values[len(good) :]] == list(bad.values())
+    rows = join(frame, population, payload="payload", document_id="id", timestamp="id", limits=limits).collect()
+    assert sorted(row.error.kind for row in rows if row.error) == sorted(bad.values())
+    assert len(rows) == len(bad) + len(good) * (len(good) - 1)
+
+
+def test_unpacked_batches_are_bounded(monkeypatch):
+    monkeypatch.setattr(compressed, "BATCH_BYTES", 2000)
+    texts = [b"<a>%993d</a>" % number for number in range(5)]
+    payloads = [b"<sliced-off/>", *map(gzip.compress, texts), b"\x1f\x8b"]
+    parts = list(compressed.unpacked(pa.record_batch({"n": range(7), "payload": payloads}).slice(1), {}))
+    assert [(part["n"].to_pylist(), list(failed)) for part, failed in parts] == [
+        ([1, 2], []),
+        ([3, 4], []),
+        ([5, 6], [1]),
+    ]
+    assert [text for part, _ in parts for text in part["payload"].to_pylist()] == [*texts, None]

@@ -10,7 +10,7 @@ import os
 import warnings
 from typing import Any
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructField
 
@@ -22,7 +22,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
-from sardonyx.spark.column.udf import column_function
+from sardonyx.spark.column.udf import column_function, sql_function
 from sardonyx.spark.schemas import MATCHES
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
@@ -84,13 +84,26 @@ class Matcher:
     ) -> Column:
         """A column with the notifications of each document, or its error; docs/guides/spark.md describes its fields.
 
-        `payload` is binary (the document's own encoding counts) or a string (already decoded). `document_id` is read as
-        a string; notification ids depend on it. `stream` is the document's stream, for subscriptions that read only
-        one. Needs an active Spark session, which takes the index to the workers.
+        `payload` is binary (the document's own encoding counts; it may be compressed) or a string (already decoded).
+        `document_id` is read as a string; notification ids depend on it. `stream` is the document's stream, for
+        subscriptions that read only one. Needs an active Spark session, which takes the index to the workers.
         """
         function = column_function(MatchTask(self.index.reference(), ids=self._ids))
-        column: Column = function(as_column(payload), as_text(document_id), as_text(stream))
+        streams = () if stream is None else (as_text(stream),)
+        column: Column = function(as_column(payload), as_text(document_id), *streams)
         return column
+
+    def register(self, name: str, spark: SparkSession | None = None) -> None:
+        """Make the column available to Spark SQL as the temporary function `name(payload, document_id[, stream])`.
+
+        It belongs to `spark` (default: the active session), and replaces a function of that name. Id and stream must be
+        strings or integers; other arguments fail the query with `SettingsError`.
+
+            matcher("subscriptions.yaml").register("matches")
+            spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
+        """
+        session = spark or SparkSession.active()
+        session.udf.register(name, sql_function(MatchTask(self.index.reference(session), ids=self._ids)))
 
 
 def as_column(given: str | Column | None) -> Column:

@@ -52,7 +52,9 @@ class ShippedIndex:
             os.link(generation.path, self._file)
         except OSError:
             shutil.copyfile(generation.path, self._file)
-        self._reference = IndexReference(self._file.name, generation.content_hash, limits.for_core(), limits.cost_limit)
+        core = limits.for_core()
+        unpacking = limits.model_dump(exclude={"cost_limit", *core})
+        self._reference = IndexReference(self._file.name, generation.content_hash, core, limits.cost_limit, unpacking)
         self._sessions: WeakSet[SparkSession] = WeakSet()
         self._broadcast: FileBroadcast | None = None
 

@@ -12,18 +12,11 @@ import pyarrow.compute as pc
 from pyspark.sql.types import StructType
 
 from sardonyx import _core
+from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column.answers import answers, with_errors
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type
-from sardonyx.spark.worker import (
-    OUTPUT_BYTES,
-    ROW_BYTES,
-    IndexReference,
-    portions,
-    row_bytes,
-    spans,
-    structs,
-    unreadable,
-)
+from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, row_bytes, spans, structs
 
 __all__ = ["ColumnTask", "MatchTask", "WitnessTask", "notification_columns"]
 
@@ -33,6 +26,8 @@ times, and each subscription has its own copy of a shared result."""
 
 MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 """The same whatever the limits: Arrow strings and Spark rows end at 2 GiB."""
+
+_ARGUMENTS = ("payload", "document_id", "stream")
 
 
 class ColumnTask(Protocol):
@@ -47,7 +42,7 @@ class ColumnTask(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MatchTask:
-    """`payload`, `document_id` and `stream` in, `MATCHES` out."""
+    """`payload`, `document_id` and optionally `stream` in, `MATCHES` out."""
 
     index: IndexReference
     output_bytes: int = OUTPUT_BYTES
@@ -63,10 +58,8 @@ class MatchTask:
             return pa.record_batch(matches), pa.record_batch(errors)
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
-        for arrays in columns:
-            documents = pa.record_batch(list(arrays), names=["payload", "document_id", "stream"])
-            for part, (matches, errors) in portions(documents, lambda part: _answer(part, ask), self.output_bytes):
-                yield from self._values(part, *_within_budget(matches, errors, budget))
+        for part, matches, errors in answers(map(_arguments, columns), _ARGUMENTS, self.index, ask, self.output_bytes):
+            yield from self._values(part, *_within_budget(matches, errors, budget))
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
@@ -115,17 +108,13 @@ class WitnessTask:
             )
             return pa.record_batch(said["witnesses"]), pa.record_batch(said["errors"])
 
-        for arrays in columns:
-            documents = pa.record_batch(
-                list(arrays), names=["payload", "document_id", "stream", "timestamp", "undated"]
-            )
-            for part, (witnesses, errors) in portions(documents, lambda part: _answer(part, ask), OUTPUT_BYTES):
-                places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
-                parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
-                parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
-                fields = list(arrow_type(WITNESSES))
-                cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
-                yield pa.StructArray.from_arrays(cast, fields=fields)
+        for part, witnesses, errors in answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask):
+            places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
+            parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
+            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
+            fields = list(arrow_type(WITNESSES))
+            cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
+            yield pa.StructArray.from_arrays(cast, fields=fields)
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
         """Given, or null where the document itself says it, or when it arrived."""
@@ -156,6 +145,18 @@ def notification_columns(
     return columns
 
 
+def _arguments(given: tuple[pa.Array, ...]) -> tuple[pa.Array, ...]:
+    """Payload, id and stream from the arguments of a call, which in SQL are unchecked and not cast."""
+    if not isinstance(given, tuple) or len(given) not in (2, 3):
+        raise SettingsError("a matcher takes two or three arguments: payload, document_id and optionally stream")
+    payload, *texts = given
+    for name, text in zip(_ARGUMENTS[1:], texts, strict=False):
+        if text.type not in (pa.string(), pa.large_string(), pa.null()) and not pa.types.is_integer(text.type):
+            raise SettingsError(f"{name} is a column of {text.type}; cast it to string")
+    texts = [text if pa.types.is_large_string(text.type) else text.cast(pa.string()) for text in texts]
+    return (payload, *texts, pa.nulls(len(payload), pa.string()))[:3]
+
+
 def _within_budget(
     matches: pa.RecordBatch, errors: pa.RecordBatch, budget: int
 ) -> tuple[pa.RecordBatch, pa.RecordBatch]:
@@ -182,30 +183,7 @@ def _within_budget(
         "kind": pa.repeat("cost_limit", dropped.num_rows),
         "message": pa.repeat(message, dropped.num_rows),
     }
-    return matches.filter(~excess), _with_errors(errors, pa.record_batch(letters))
-
-
-def _answer(documents: pa.RecordBatch, ask: Any) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-    """What the core says of documents and their errors, those included that cannot be handed to it."""
-    usable, refused = unreadable(documents)
-    if not refused.num_rows:
-        found, errors = ask(documents)
-        return found, errors.sort_by("document")
-    rows = pa.array(np.flatnonzero(usable), pa.uint32())
-    found, errors = ask(documents.filter(usable))
-    found, errors = (batch.set_column(0, "document", rows.take(batch["document"])) for batch in (found, errors))
-    return found, _with_errors(errors, refused)
-
-
-def _with_errors(errors: pa.RecordBatch, refused: pa.RecordBatch) -> pa.RecordBatch:
-    """The core's errors and further ones, which may lack columns, in the order of documents."""
-    missing = [
-        refused.column(field.name) if field.name in refused.schema.names else pa.nulls(refused.num_rows, field.type)
-        for field in errors.schema
-    ]
-    letters = pa.record_batch([array.cast(field.type) for array, field in zip(missing, errors.schema, strict=True)],
-                              schema=errors.schema)  # fmt: skip
-    return pa.Table.from_batches([errors, letters]).combine_chunks().to_batches()[0].sort_by("document")
+    return matches.filter(~excess), with_errors(errors, pa.record_batch(letters))
 
 
 def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:

@@ -11,9 +11,9 @@ from itertools import pairwise
 from typing import Any
 
 import pyarrow as pa
-from pyspark import SparkFiles
 
 from sardonyx.broker import Broker
+from sardonyx.inputs.containers import container_format
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka.outbox import next_size, route
@@ -92,6 +92,8 @@ class RouteTask:
             # A document that comes in part satisfies no join.
             arrived = arrivals(_received(batch), self.site, self.sources)[0]
             given = [arrival.document for arrival in arrived if not arrival.parts]
+            # Routing makes a dead letter of a compressed payload, which the column of joins would unpack.
+            given = [one for one in given if not (isinstance(one.payload, bytes) and container_format(one.payload))]
             columns = [[getattr(one, name) for one in given] for name in _DOCUMENTS.names]
             yield pa.record_batch(columns, schema=_DOCUMENTS)
 
@@ -99,8 +101,8 @@ class RouteTask:
         router = _router(
             self.site,
             self.links,
-            self.here.file,
-            self.wanted.file,
+            self.here,
+            self.wanted,
             self.limits.model_dump_json(),
             self.notification_ids,
         )
@@ -110,11 +112,17 @@ class RouteTask:
 
 @lru_cache(maxsize=2)
 def _router(
-    site: str, links: tuple[tuple[str, str], ...], here: str, wanted: str, limits: str, rule: IdRule | None
+    site: str,
+    links: tuple[tuple[str, str], ...],
+    here: IndexReference,
+    wanted: IndexReference,
+    limits: str,
+    rule: IdRule | None,
 ) -> Router:
     """A router over saved indexes, which are mapped into memory; kept for the next batch."""
     settings = BrokerSettings(limits=Limits(**json.loads(limits)), threads=1, notification_ids=rule)
-    brokers = [Broker.load(SparkFiles.get(file), settings, verify=False) for file in (here, wanted)]
+    with here.path() as first, wanted.path() as second:
+        brokers = [Broker.load(path, settings, verify=False) for path in (first, second)]
     return Router(site, Sites([*links, (site, site)]), *brokers)
 
 

@@ -1,0 +1,121 @@
+"""From a task's Arrow batches to the core: checked, unpacked, and in portions whose answers have a bounded size."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+import numpy as np
+import pyarrow as pa
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference
+
+__all__ = ["answers", "with_errors"]
+
+FIRST_DOCUMENTS = 16
+"""Documents of a task's first call of the core; what they gave says how many the next call may be about."""
+
+Ask = Callable[[pa.RecordBatch], tuple[pa.RecordBatch, pa.RecordBatch]]
+"""Calls the core for documents; returns results and errors, whose first column is the row number `document`."""
+_Reasons = dict[int, tuple[str, str]]
+"""By row, the kind and message of an error."""
+
+_TEXT = (pa.string(), pa.large_string())
+
+
+def answers(
+    columns: Iterable[tuple[pa.Array, ...]],
+    names: Sequence[str],
+    index: IndexReference,
+    ask: Ask,
+    wanted_bytes: int = OUTPUT_BYTES,
+) -> Iterator[tuple[pa.RecordBatch, pa.RecordBatch, pa.RecordBatch]]:
+    """Each portion of a task's documents, in order, with its results and its errors.
+
+    `names` are those of the columns: `payload`, `document_id`, `stream` and any others. Where `undated` is true, a row
+    has an invalid timestamp. Raises `SettingsError` if the payload is neither binary nor text.
+
+    The core answers for a whole portion before it returns, so the next one has as many documents as gave about
+    `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
+    """
+    asked = FIRST_DOCUMENTS
+    for arrays in columns:
+        batch = pa.RecordBatch.from_arrays(list(arrays), names=list(names))
+        if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
+            name = getattr(kind, "type_name", kind)
+            raise SettingsError(f"the payload is a column of {name}; it has to be binary or string")
+        for documents, failed in unpacked(batch, {**index.limits, **index.unpacking}):
+            reasons = {row: (error.kind, error.message) for row, error in failed.items()} | _unreadable(documents)
+            start = 0
+            while start < documents.num_rows:
+                part = documents.slice(start, asked)
+                rows = range(part.num_rows) if reasons else ()
+                found, errors = _answer(
+                    part, {row: reasons[start + row] for row in rows if start + row in reasons}, ask
+                )
+                yield part, found, errors
+                start += part.num_rows
+                fitting = part.num_rows * wanted_bytes // max(found.nbytes + errors.nbytes, 1)
+                asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
+
+
+def with_errors(errors: pa.RecordBatch, more: pa.RecordBatch) -> pa.RecordBatch:
+    """The core's errors and further ones, which may lack columns, in the order of documents."""
+    columns = []
+    for field in errors.schema:
+        added = more.column(field.name) if field.name in more.schema.names else pa.nulls(more.num_rows)
+        columns.append(pa.concat_arrays([errors.column(field.name), added.cast(field.type)]))
+    return pa.record_batch(columns, schema=errors.schema).sort_by("document")
+
+
+def _answer(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+    """Results and errors of documents, of which the `refused` ones are not handed to the core."""
+    try:
+        return _ask_without(documents, refused, ask)
+    except pa.ArrowException:  # the core validates strings, so valid ones need no pass here
+        if not (invalid := _not_utf8(documents, "payload")):
+            raise
+        return _ask_without(documents, invalid | refused, ask)
+
+
+def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+    if not refused:
+        found, errors = ask(documents)
+        return found, errors.sort_by("document") if errors.num_rows > 1 else errors
+    rows = pa.array(np.delete(np.arange(documents.num_rows), list(refused)), pa.uint32())
+    found, errors = (each.set_column(0, "document", rows.take(each["document"])) for each in ask(documents.take(rows)))
+    kinds, messages = zip(*refused.values(), strict=True)
+    return found, with_errors(errors, pa.record_batch({"document": list(refused), "kind": kinds, "message": messages}))
+
+
+def _unreadable(documents: pa.RecordBatch) -> _Reasons:
+    """The rows that cannot be handed to the core. It checks payloads itself."""
+    reasons: _Reasons = {}
+    if "undated" in documents.schema.names:
+        for row in np.flatnonzero(documents.column("undated")).tolist():
+            reasons[row] = ("timestamp", "the value in the column of timestamps is none")
+    reasons |= _not_utf8(documents, "stream") | _not_utf8(documents, "document_id")
+    if (ids := documents.column("document_id")).null_count:
+        for row in np.flatnonzero(ids.is_null()).tolist():
+            reasons[row] = ("missing_document_id", "the document has no document_id")
+    return reasons
+
+
+def _not_utf8(documents: pa.RecordBatch, name: str) -> _Reasons:
+    """The rows whose string in a column is not UTF-8, which Spark does not check."""
+    try:
+        documents.column(name).validate(full=True)
+    except pa.ArrowInvalid:
+        values = documents.column(name).cast(pa.large_binary()).to_pylist()
+        rows = [row for row, value in enumerate(values) if value is not None and not _is_utf8(value)]
+        return dict.fromkeys(rows, ("encoding", f"the string in column {name} is not UTF-8"))
+    return {}
+
+
+def _is_utf8(value: bytes) -> bool:
+    try:
+        value.decode("utf-8")
+    except UnicodeDecodeError:
+        return False
+    return True
