@@ -1,0 +1,80 @@
+"""CPU time of the Spark column on six corpora, from Parquet to the column's values, in all processes."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from statistics import geometric_mean, median
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from benchmarks.corpora import leaf_filters
+from benchmarks.data import CORPORA, corpus, table
+from benchmarks.measure import Figure, median_ratio
+
+__all__ = ["run"]
+
+_FILE_BYTES = 120_000_000
+"""Just below Spark's default size of a partition."""
+
+
+def run(full: bool, against: str | None = None) -> Iterator[Figure]:
+    """100,000 filters that do not match, and two that do; `against` is the interpreter of another installation."""
+    pythons = {"Sardonyx": sys.executable, **({"other": against} if against else {})}
+    script, ratios = Path(__file__).with_name("spark_column_job.py"), []
+    with ExitStack() as stack:
+        pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        jobs = {
+            name: stack.enter_context(subprocess.Popen([python, "-P", script], **pipes))
+            for name, python in pythons.items()
+        }
+        for number, title in enumerate(CORPORA):
+            with tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-") as folder:
+                size = _write(Path(folder), corpus(title), 8 if full else 2)
+                checksums = {tuple(_ask(job, folder)) for job in jobs.values()}
+                assert len(checksums) == 1, f"the notifications of {title} differ: {checksums}"
+                warm_up = 0 if number else 3
+                rounds = [
+                    {name: _ask(job, folder) for name, job in jobs.items()} for _ in range(warm_up + (7 if full else 3))
+                ][warm_up:]
+            totals = {name: [sum(each[name].values()) for each in rounds] for name in jobs}
+            for name, times in totals.items():
+                yield Figure(f"Spark column, {title}", name, size / median(times) / 1e6, "MB per CPU second")
+                share = median_ratio([each[name]["jvm"] for each in rounds], times)
+                yield Figure(f"Spark column, {title}", f"{name}, in the JVM", 100 * share, "%")
+            if against:
+                ratios.append(median_ratio(totals["other"], totals["Sardonyx"]))
+                yield Figure(f"Spark column, {title}", "speed-up", ratios[-1], "times")
+    if against:
+        yield Figure("Spark column, geometric mean", "speed-up", geometric_mean(ratios), "times")
+
+
+def _write(folder: Path, documents: list[bytes], files: int) -> int:
+    """Write subscriptions, and files of repeated documents; returns the bytes of XML."""
+    queries, namespaces = leaf_filters(documents, 100_000)
+    queries += [query.partition("[")[0] for query in queries[:2]]
+    subscriptions = table(queries).append_column("namespaces", pa.repeat(json.dumps(namespaces), len(queries)))
+    pq.write_table(subscriptions, folder / "subscriptions")
+    payloads = documents * (_FILE_BYTES // sum(map(len, documents)))
+    (folder / "documents").mkdir()
+    for file in range(files):
+        rows = pa.table({"id": [f"{file}-{row}" for row in range(len(payloads))], "payload": payloads})
+        # A dictionary or compression would profit from the repetition. Pages have about 1 MB, as Spark writes them.
+        options = {"compression": "none", "use_dictionary": False, "write_batch_size": 8}
+        pq.write_table(rows, folder / "documents" / f"{file}.parquet", **options)
+    return files * sum(map(len, payloads))
+
+
+def _ask(job: subprocess.Popen[str], folder: str) -> Any:
+    assert job.stdout is not None
+    print(folder, file=job.stdin, flush=True)
+    if not (line := job.stdout.readline()):
+        raise subprocess.CalledProcessError(job.wait(), job.args)
+    return json.loads(line)
