@@ -1,8 +1,4 @@
-//! The attributes of one tag: quick-xml's iterator, made strict.
-//!
-//! The iterator lets attributes follow each other without white space and allows `<` in values; both are refused here.
-
-use quick_xml::events::attributes::{AttrError, Attributes};
+//! The attributes of one tag, well-formed or not.
 
 use super::chars::is_space;
 use super::error::DocumentError;
@@ -27,13 +23,7 @@ fn is_special(text: &str) -> bool {
     text.bytes().fold(false, |found, byte| found | (byte < b' ') | (byte == b'&') | (byte == b'<'))
 }
 
-/// Offset of a part in the whole that it is a slice of.
-#[inline]
-fn offset_in(whole: &str, part: &str) -> usize {
-    part.as_ptr().addr() - whole.as_ptr().addr()
-}
-
-/// Length of the name at the start of the inside of a tag, which ends where quick-xml ends it: at white space.
+/// Length of the name at the start of the inside of a tag, which ends at white space.
 pub(super) fn name_bytes(tag: &str) -> usize {
     tag.bytes().position(is_space).unwrap_or(tag.len())
 }
@@ -51,56 +41,39 @@ pub(super) fn scan(
     mut entry: impl FnMut(&str, usize) -> Result<u32, DocumentError>,
     found: &mut Vec<RawAttribute>,
 ) -> Result<(), DocumentError> {
-    // Most tags are plain as a whole, which one pass shows.
-    let special = is_special(&tag[name_bytes..]);
+    let bytes = tag.as_bytes();
+    let skip_space = |from: usize| from + bytes[from..].iter().take_while(|byte| is_space(**byte)).count();
+    let name_end = |from: usize| from + bytes[from..].iter().take_while(|b| **b != b'=' && !is_space(**b)).count();
     let mut end = name_bytes;
-    let mut attributes = Attributes::new(tag, name_bytes);
-    for attribute in attributes.with_checks(false) {
-        let attribute = match attribute {
-            Ok(attribute) => attribute,
-            Err(error) => {
-                let (name, at, message) = explain(&error, tag, end);
-                if at == end {
-                    return Err(fault(base + at, "white space, '>' or '/>' expected in the tag".into()));
-                }
-                // A name that is none comes first.
-                entry(name, base + at)?;
-                return Err(fault(base + message.0, message.1));
-            }
-        };
-        let (name, value) = (attribute.key.0, &*attribute.value);
-        let at = offset_in(tag, name);
+    loop {
+        let at = skip_space(end);
+        if at == tag.len() {
+            return Ok(());
+        }
         if at == end {
             return Err(fault(base + at, "white space, '>' or '/>' expected in the tag".into()));
         }
-        let name = entry(name, base + at)?;
-        let start = offset_in(tag, value);
-        end = start + value.len() + 1;
-        let plain = !special || !is_special(value);
-        if !plain && let Some(open) = memchr::memchr(b'<', value.as_bytes()) {
-            return Err(fault(base + start + open, "'<' found in an attribute value, '&lt;' expected".into()));
+        let name = &tag[at..name_end(at + 1)];
+        let equals = skip_space(at + name.len());
+        let opening = skip_space(tag.len().min(equals + 1));
+        // A name that begins with '=' is reported as empty.
+        let reported = if bytes[at] == b'=' { "" } else { name };
+        let value = match (bytes.get(equals), bytes.get(opening)) {
+            (Some(b'='), Some(quote @ (b'"' | b'\''))) => memchr::memchr(*quote, &bytes[opening + 1..])
+                .map(|len| opening + 1..opening + 1 + len)
+                .ok_or_else(|| (opening + 1, "the attribute value is not closed".into())),
+            (Some(b'='), _) => Err((opening, "a quoted attribute value expected after '='".into())),
+            _ => Err((equals, format!("'=' and a quoted value expected after '{reported}'"))),
+        };
+        // An error in the name comes first.
+        let name = entry(if value.is_ok() { name } else { reported }, base + at)?;
+        let value = value.map_err(|(at, message)| fault(base + at, message))?;
+        end = value.end + 1;
+        let plain = !is_special(&tag[value.clone()]);
+        if !plain && let Some(open) = memchr::memchr(b'<', &bytes[value.clone()]) {
+            return Err(fault(base + value.start + open, "'<' found in an attribute value, '&lt;' expected".into()));
         }
-        let value = ((base + start) as u32, (base + start + value.len()) as u32);
+        let value = ((base + value.start) as u32, (base + value.end) as u32);
         found.push(RawAttribute { name, at: (base + at) as u32, value, plain });
     }
-    Ok(())
-}
-
-/// An error of the iterator for the attribute after `end`: its name, where that starts, and where what is wrong.
-#[cold]
-fn explain<'t>(error: &AttrError, tag: &'t str, end: usize) -> (&'t str, usize, (usize, String)) {
-    let at = end + tag.as_bytes()[end..].iter().take_while(|byte| is_space(**byte)).count();
-    let rest = &tag[at..];
-    let name = &rest[..rest.bytes().position(|byte| byte == b'=' || is_space(byte)).unwrap_or(rest.len())];
-    let fault = match error {
-        AttrError::ExpectedEq(place) => (*place, format!("'=' and a quoted value expected after '{name}'")),
-        AttrError::ExpectedQuote(_, quote) => {
-            let value = memchr::memchr(*quote, rest.as_bytes()).map_or(rest.len(), |quote| quote + 1);
-            (at + value, "the attribute value is not closed".into())
-        }
-        AttrError::ExpectedValue(place) | AttrError::UnquotedValue(place) | AttrError::Duplicated(place, _) => {
-            (*place, "a quoted attribute value expected after '='".into())
-        }
-    };
-    (name, at, fault)
 }

@@ -1,5 +1,8 @@
 //! Character classes of XML 1.0, 5th edition, and qualified names.
 
+use super::search::{Forbidden, Padded, Tail};
+use super::simd::Backend;
+
 const START: u8 = 1;
 const NAME: u8 = 2;
 const SPACE: u8 = 4;
@@ -91,19 +94,7 @@ pub(crate) fn qname_colon(text: &str) -> Option<Option<usize>> {
 
 /// Offset and value of the first character that XML does not allow.
 pub(crate) fn find_forbidden(text: &str) -> Option<(usize, char)> {
-    let bytes = text.as_bytes();
-    let control = |byte: u8| byte < 0x20 && !matches!(byte, b'\t' | b'\n' | b'\r');
-    // Folding without an early exit lets the compiler use vectors; a hit is rare and is looked for again.
-    let dirty = bytes.chunks(4096).position(|chunk| chunk.iter().fold(false, |found, b| found | control(*b)));
-    let first =
-        dirty.and_then(|chunk| bytes[chunk * 4096..].iter().position(|b| control(*b)).map(|i| chunk * 4096 + i));
-    // U+FFFE and U+FFFF are EF BF BE and EF BF BF; surrogates cannot occur in a str.
-    let noncharacter = memchr::memmem::find_iter(bytes, b"\xEF\xBF").find(|at| bytes[at + 2] >= 0xBE);
-    let at = match (first, noncharacter) {
-        (Some(a), Some(b)) => a.min(b),
-        (a, b) => a.or(b)?,
-    };
-    text[at..].chars().next().map(|c| (at, c))
+    Backend::default().run(Forbidden(Padded { text, tail: &Tail::of(text) }))
 }
 
 /// Resolves the inside of a character reference (`#65`, `#x41`); `None` if it is malformed or no legal character.

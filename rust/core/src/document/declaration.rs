@@ -1,10 +1,9 @@
 //! The XML declaration (XML 1.0 §2.8, §4.3.1).
 
-use quick_xml::parser::{Parser, PiParser};
-
 use super::attributes::scan;
 use super::chars::is_space;
 use super::error::DocumentError;
+use super::tokens::closing;
 
 /// What an XML declaration says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +21,27 @@ const FIELDS: [&str; 3] = ["version", "encoding", "standalone"];
 
 const ORDER: &str = "version, encoding and standalone, in this order, are all an XML declaration may have";
 
+/// The length of the declaration if it has one of the usual spellings of XML 1.0 in UTF-8, which need no parsing.
+#[inline]
+pub(super) fn usual(input: &[u8]) -> Option<usize> {
+    let rest = input.strip_prefix(b"<?xml version=")?;
+    let mut rest = rest.strip_prefix(b"\"1.0\"").or_else(|| rest.strip_prefix(b"'1.0'"))?;
+    if let Some((b"\"UTF-8\"" | b"\"utf-8\"" | b"'UTF-8'" | b"'utf-8'", after)) =
+        rest.strip_prefix(b" encoding=").and_then(<[u8]>::split_first_chunk)
+    {
+        rest = after;
+    }
+    let rest = rest.strip_prefix(b"?>").or_else(|| rest.strip_prefix(b" ?>"))?;
+    Some(input.len() - rest.len())
+}
+
 /// Reads the XML declaration at the start of a document, or finds that there is none.
 pub(crate) fn parse(text: &str) -> Result<Declaration<'_>, DocumentError> {
     let mut declaration = Declaration { len: 0, encoding: None, standalone: false };
     if !text.starts_with("<?xml") || !text.as_bytes().get(5).is_some_and(|b| is_space(*b)) {
         return Ok(declaration);
     }
-    let Some(close) = PiParser::default().feed(text.as_bytes()) else {
+    let Some(close) = closing(text.as_bytes(), b"?") else {
         return Err(DocumentError::malformed(0, "the XML declaration is not closed: '?>' expected"));
     };
     let mut fields = Vec::new();
@@ -36,7 +49,7 @@ pub(crate) fn parse(text: &str) -> Result<Declaration<'_>, DocumentError> {
         Some(place) => Ok(place as u32),
         None => Err(DocumentError::malformed(at, ORDER)),
     };
-    scan(&text[2..close - 1], "xml".len(), 2, DocumentError::malformed, place, &mut fields)?;
+    scan(&text[2..close], "xml".len(), 2, DocumentError::malformed, place, &mut fields)?;
     if fields.first().is_none_or(|field| FIELDS[field.name as usize] != "version") {
         return Err(DocumentError::malformed(5, "the XML declaration must begin with version"));
     }
@@ -58,7 +71,7 @@ pub(crate) fn parse(text: &str) -> Result<Declaration<'_>, DocumentError> {
             _ => return fault(format!("standalone is '{value}', 'yes' or 'no' expected")),
         }
     }
-    declaration.len = close + 1;
+    declaration.len = close + 2;
     Ok(declaration)
 }
 

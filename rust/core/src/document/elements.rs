@@ -1,49 +1,40 @@
 //! Tags: names, attributes and namespaces.
 
-use quick_xml::events::BytesStart;
-
 use super::attributes::{RawAttribute, name_bytes, scan};
-use super::dtd::{AttributeDeclaration, Dtd};
+use super::dtd::AttributeDeclaration;
 use super::error::DocumentError;
 use super::expansion::{expand_value, tokenize};
-use super::names::Role;
+use super::names::{Role, Usage};
 use super::reader::Reading;
-use super::tree::{Node, XML_URI, XMLNS_URI, is_same};
+use super::tree::{Node, XML_URI, XMLNS_URI};
 
 impl<'a> Reading<'a, '_> {
     /// A start tag or empty-element tag.
-    pub(super) fn start(
-        &mut self,
-        tag: &BytesStart<'_>,
-        at: usize,
-        offset: usize,
-        empty: bool,
-    ) -> Result<(), DocumentError> {
+    pub(super) fn start(&mut self, tag: &str, at: usize, offset: usize, empty: bool) -> Result<(), DocumentError> {
         let depth = self.builder.depth();
         if depth == 0 && self.root_seen {
             let message = "a second document element found, only comments and processing instructions may follow the \
                            first";
             return Err(DocumentError::malformed(offset, message));
         }
-        let limit = self.limits.depth.min(u16::MAX as usize - 1);
+        let limit = self.bounds.depth;
         if depth >= limit {
             return Err(DocumentError::limit(offset, "depth", limit, depth + 1, "levels of nested elements"));
         }
         self.root_seen = true;
-        let name = tag.name().0;
+        let name = &tag[..name_bytes(tag)];
         let raw = self.name(name, self.frame.place(at + 1))?;
         if self.names.role(raw) == Role::Namespace {
             return Err(DocumentError::malformed(offset, "the prefix 'xmlns' found on an element, which is reserved"));
         }
-        *self.element += 1;
-        let dtd = self.dtd.get().filter(|dtd| dtd.has_attributes());
-        if tag.len() == name.len() && dtd.is_none() {
+        self.names.next_element();
+        if tag.len() == name.len() && self.attribute_dtd.is_none() {
             let scope = self.builder.scope();
             let name = self.element_name(raw, scope, offset)?;
             self.builder.start_element(name, scope, offset);
         } else {
             self.scan_attributes(tag, name.len(), at + 1, offset)?;
-            self.start_with_attributes(raw, offset, dtd)?;
+            self.start_with_attributes(raw, offset)?;
         }
         if empty {
             self.builder.end_element();
@@ -53,11 +44,11 @@ impl<'a> Reading<'a, '_> {
         Ok(())
     }
 
-    /// What is wrong with the start tag at `at`, of which quick-xml found no end.
+    /// What is wrong with the start tag at `at`, which has no end.
     pub(super) fn unclosed(&mut self, at: usize, offset: usize) -> DocumentError {
         let text = self.frame.text;
         let tag = &text[at + 1..];
-        *self.element += 1;
+        self.names.next_element();
         match self.scan_attributes(tag, name_bytes(tag), at + 1, offset) {
             Err(error) => error,
             Ok(()) => DocumentError::malformed(self.frame.place(text.len()), "the tag is not closed, '>' expected"),
@@ -96,7 +87,7 @@ impl<'a> Reading<'a, '_> {
             |name, at| {
                 let place = self.frame.place(at);
                 let entry = self.name(name, place)?;
-                if !self.names.mark(entry, *self.element) {
+                if !self.names.mark(entry) {
                     let message = format!("the attribute '{name}' stands twice in one tag");
                     return Err(DocumentError::malformed(place, message));
                 }
@@ -119,8 +110,8 @@ impl<'a> Reading<'a, '_> {
     }
 
     /// Opens an element whose tag has attributes, or for which the DTD may declare some.
-    fn start_with_attributes(&mut self, raw: u32, offset: usize, dtd: Option<&'a Dtd>) -> Result<(), DocumentError> {
-        let declared = dtd.map_or(&[][..], |dtd| dtd.attributes(self.names.text(raw)));
+    pub(super) fn start_with_attributes(&mut self, raw: u32, offset: usize) -> Result<(), DocumentError> {
+        let declared = self.attribute_dtd.map_or(&[][..], |dtd| dtd.attributes(self.names.text(raw)));
         let attributes = std::mem::take(&mut self.scratch.attributes);
         let mut value = std::mem::take(&mut self.scratch.value);
         let written = attributes.len();
@@ -129,7 +120,7 @@ impl<'a> Reading<'a, '_> {
         for attribute in declared {
             let Some(default) = &attribute.default else { continue };
             let entry = self.name(&attribute.name, offset)?;
-            if !self.names.is_marked(entry, *self.element) {
+            if !self.names.is_marked(entry) {
                 self.expansion.spend(default.len() + attribute.name.len() + size_of::<Node>(), offset)?;
                 defaults.push((entry, &**default));
             }
@@ -246,47 +237,34 @@ impl<'a> Reading<'a, '_> {
     /// The number of an element's name in a scope.
     #[inline]
     fn element_name(&mut self, raw: u32, scope: u32, offset: usize) -> Result<u32, DocumentError> {
-        if let Some(name) = self.names.element(raw, scope) {
-            return Ok(name);
-        }
-        let name = self.resolve(raw, scope, true, offset)?;
-        self.names.set_element(raw, scope, name);
-        Ok(name)
+        self.number(raw, Usage::Element, scope, offset)
     }
 
     /// The number of an attribute's name in a scope; no two attributes of an element may have the same expanded name.
     #[inline]
-    fn attribute_name(&mut self, raw: u32, scope: u32, offset: usize) -> Result<u32, DocumentError> {
-        let name = match self.names.attribute(raw, scope) {
-            Some(name) => name,
-            None => {
-                let name = self.resolve(raw, scope, self.names.has_prefix(raw), offset)?;
-                self.names.set_attribute(raw, scope, name);
-                name
-            }
-        };
+    pub(super) fn attribute_name(&mut self, raw: u32, scope: u32, offset: usize) -> Result<u32, DocumentError> {
+        let name = self.number(raw, Usage::Attribute, scope, offset)?;
         if self.names.has_prefix(raw) {
             self.scratch.prefixed.push(name);
         }
         Ok(name)
     }
 
-    fn resolve(&mut self, raw: u32, scope: u32, use_default: bool, offset: usize) -> Result<u32, DocumentError> {
-        let prefix = self.names.prefix(raw);
-        let uri = if use_default { self.builder.resolve(scope, prefix) } else { Some("") };
-        let uri = uri.ok_or_else(|| {
-            DocumentError::malformed(offset, format!("the namespace prefix '{prefix}' is not declared"))
-        })?;
-        let known = self.names.number(raw);
-        if let Some(number) = known.filter(|number| is_same(&self.builder.names()[*number as usize].uri, uri)) {
-            return Ok(number);
+    #[inline]
+    fn number(&mut self, raw: u32, usage: Usage, scope: u32, offset: usize) -> Result<u32, DocumentError> {
+        match self.names.number(raw, usage, scope, &mut self.builder) {
+            Some(number) => Ok(number),
+            None => Err(self.undeclared(raw, offset)),
         }
-        let name = self.names.name(raw, use_default, uri);
-        Ok(if known.is_none() { self.builder.intern_new(name) } else { self.builder.intern_name(name) })
+    }
+
+    #[cold]
+    fn undeclared(&self, raw: u32, offset: usize) -> DocumentError {
+        DocumentError::malformed(offset, format!("the namespace prefix '{}' is not declared", self.names.prefix(raw)))
     }
 
     /// Refuses two prefixed attributes with the same namespace and local part (Namespaces §6.3).
-    fn check_expanded(&mut self, offset: usize) -> Result<(), DocumentError> {
+    pub(super) fn check_expanded(&mut self, offset: usize) -> Result<(), DocumentError> {
         if self.scratch.prefixed.len() < 2 {
             return Ok(());
         }

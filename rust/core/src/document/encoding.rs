@@ -110,6 +110,10 @@ fn declared(head: &[u8]) -> Option<&str> {
 ///
 /// A byte order mark decides the encoding; a declaration that names another one is an error (XML 1.0 §4.3.3).
 pub fn decode(input: &[u8]) -> Result<Cow<'_, str>, DocumentError> {
+    let is_plainly_utf_8 = matches!(input, [b'<', b'!' | b'A'..=b'z', ..]) || declaration::usual(input).is_some();
+    if is_plainly_utf_8 && let Ok(text) = simdutf8::basic::from_utf8(input) {
+        return Ok(Cow::Borrowed(text));
+    }
     let Detected { charset, mark_bytes } = detect(input)?;
     let text = decode_as(&input[mark_bytes..], charset)?;
     check_declaration(&text, charset)?;
@@ -143,7 +147,7 @@ pub(crate) fn check_declaration(text: &str, charset: Charset) -> Result<(), Docu
 fn decode_as(input: &[u8], charset: Charset) -> Result<Cow<'_, str>, DocumentError> {
     match charset {
         Charset::Known(encoding) if encoding == UTF_8 => {
-            std::str::from_utf8(input).map(Cow::Borrowed).map_err(|found| {
+            simdutf8::compat::from_utf8(input).map(Cow::Borrowed).map_err(|found| {
                 let at = found.valid_up_to();
                 let text = std::str::from_utf8(&input[..at]).unwrap_or_default();
                 ill_formed(text, "UTF-8", at, input)

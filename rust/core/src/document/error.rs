@@ -56,11 +56,13 @@ impl DocumentError {
         DocumentError { kind, message: message.into(), offset, line: 0, column: 0, setting: None }
     }
 
+    #[cold]
     pub(crate) fn malformed(offset: usize, message: impl Into<String>) -> Self {
         Self::new(DocumentErrorKind::NotWellFormed, offset, message)
     }
 
     /// A limit error; `what` says what was counted, in its unit.
+    #[cold]
     pub(crate) fn limit(offset: usize, setting: &'static str, limit: usize, given: usize, what: &str) -> Self {
         let message = format!("{what}: {given} given, the setting {setting} allows {limit}");
         DocumentError { setting: Some(setting), ..Self::new(DocumentErrorKind::Limit, offset, message) }

@@ -1,10 +1,16 @@
 //! Rules of comments and processing instructions, the same in content and in a DTD.
 
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
 use super::chars::{is_ncname, is_space};
+
+static DASHES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("--"));
 
 /// Checks the inside of a comment; the error says what is wrong and at which byte of the inside.
 pub(super) fn check_comment(inside: &str) -> Result<(), (usize, &'static str)> {
-    match memchr::memmem::find(inside.as_bytes(), b"--") {
+    match DASHES.find(inside.as_bytes()) {
         Some(at) => Err((at, "'--' found in a comment, which only '-->' may end")),
         None if inside.ends_with('-') => Err((inside.len() - 1, "a comment must not end with '--->'")),
         None => Ok(()),

@@ -7,6 +7,7 @@
 //! between documents. [`Splitter`] cuts a large file into record documents.
 
 mod attributes;
+mod builder;
 mod canonical;
 pub(crate) mod chars;
 mod declaration;
@@ -20,22 +21,31 @@ mod limits;
 mod location;
 mod markup;
 mod names;
+#[cfg(any(test, feature = "oracle"))]
+pub mod oracle;
+mod parser;
 mod reader;
+mod scanner;
 mod scopes;
+mod search;
 mod serialize;
+mod simd;
 mod splitter;
+mod tokens;
 mod tree;
 
+pub use builder::TreeBuilder;
 pub use canonical::canonical;
 pub use encoding::{container_format, decode};
 pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
 pub use limits::{Doctype, Limits};
 pub use location::{Locator, position_of};
-pub use reader::{Parser, parse, parse_str};
+pub use parser::{Parser, parse, parse_str};
 pub use scopes::Scope;
 pub(crate) use serialize::own_declarations;
 pub use serialize::{Serializer, push_escaped_attribute, push_escaped_text, serialize};
+pub use simd::Backend;
 pub use splitter::{Record, Selection, Splitter, SplitterError, SplitterErrorKind};
 pub(crate) use tree::is_same;
-pub use tree::{Document, Name, NameParts, Node, NodeId, NodeKind, TreeBuilder, XML_URI, XMLNS_URI};
+pub use tree::{Document, Name, NameParts, Node, NodeId, NodeKind, XML_URI, XMLNS_URI};

@@ -1,15 +1,18 @@
-//! A cache of names as written, so that the hot path neither validates nor allocates.
+//! A cache of names, so that the hot path neither validates nor allocates.
 //!
-//! Entries outlive a document: a stream of messages uses few names, and a name stays valid. What depends on the
-//! document (the number of the resolved name) carries the parse number and the namespace scope it was made for.
+//! An *entry* is a name as written; a *binding* is an entry in one namespace. Both outlive a document, since a stream of
+//! messages uses few names. What depends on the document is stamped with the epoch and the namespace scope.
 
-use std::hash::{BuildHasher, Hasher};
+use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
-use hashbrown::HashTable;
+use hashbrown::{HashMap, HashTable};
 
+use super::builder::TreeBuilder;
 use super::chars::qname_colon;
-use super::tree::{Name, is_same};
+use super::search::{Padded, common_prefix, unlikely};
+use super::simd::{Block, LANES, Simd};
+use super::tree::Name;
 
 /// What a name means as an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,68 +25,220 @@ pub(super) enum Role {
     Namespace,
 }
 
-/// A resolved name: for which parse and scope, and its number in the document.
-#[derive(Clone, Copy, Debug)]
-struct Resolved {
-    parse: u32,
-    scope: u32,
-    name: u32,
+/// Where a name stands; the default namespace applies to elements only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    Element,
+    /// Also the target of a processing instruction.
+    Attribute,
 }
 
-const UNRESOLVED: Resolved = Resolved { parse: 0, scope: 0, name: 0 };
+/// How a name follows the one before it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Link {
+    /// In the same tag.
+    Attribute,
+    /// After its start tag.
+    Child,
+    /// After its end tag.
+    Sibling,
+}
+
+/// A name in a tag.
+pub(super) struct Visit {
+    /// Its number in the document.
+    pub(super) number: u32,
+    pub(super) has_prefix: bool,
+    /// The entry that is predicted to follow it in the tag.
+    pub(super) next_attribute: u32,
+}
+
+/// A number that holds in one scope of one document.
+#[derive(Clone, Copy, Debug, Default)]
+struct Stamped {
+    epoch: u32,
+    scope: u32,
+    value: u32,
+}
 
 #[derive(Debug)]
 struct Entry {
+    /// The first bytes of the name.
+    head: Block,
     start: u32,
-    end: u32,
-    /// The name in the namespaces that it had last, as an attribute without prefix and otherwise; shared with the
-    /// documents.
-    names: [Name; 2],
+    len: u32,
     role: Role,
+    /// By link: the entry that followed last time.
+    next: [u16; 3],
+    /// The entry of the prefix.
+    prefix: u32,
     /// The last element that had this name as an attribute.
     seen: u64,
-    element: Resolved,
-    attribute: Resolved,
+    /// By usage: the number of the name in the document, and the binding that it had last.
+    numbers: [Stamped; 2],
+    bindings: [u32; 2],
+    /// The namespace that this name stands for as a prefix.
+    namespace: Stamped,
 }
 
+#[derive(Debug)]
+struct Binding {
+    name: Name,
+    /// A namespace is identified by its first binding.
+    namespace: u32,
+    /// Its number in the last document that had it.
+    number: u32,
+}
+
+/// The entry of the empty prefix. It also stands before the first name of a document.
+pub(super) const NO_PREFIX: u32 = 0;
+const NO_NAMESPACE: u32 = u32::MAX;
+const NO_BINDING: u32 = u32::MAX;
+
+const SLOTS: usize = 1 << 12;
+
+/// What an entry or a binding takes besides its text, and what the cache may keep beyond one document.
+const ITEM_BYTES: usize = 128;
+const KEPT_BYTES: usize = 4 << 20;
+
 /// The names of the documents read so far by one parser.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct NameCache {
     text: String,
     entries: Vec<Entry>,
+    /// A direct-mapped cache of `table` under a weak hash. A collision costs one lookup there.
+    slots: Box<[u16; SLOTS]>,
     table: HashTable<u32>,
-    /// Seeded at random, so that names cannot be chosen to collide; nothing depends on the order of the table.
+    bindings: Vec<Binding>,
+    /// By entry and namespace.
+    binding_table: HashMap<(u32, u32), u32, RandomState>,
+    namespaces: HashTable<u32>,
+    /// Seeded at random, so that names cannot be chosen to collide; nothing depends on the order of the tables.
     hasher: RandomState,
-    parse: u32,
+    bytes: usize,
+    /// Changes whenever the numbers of names become invalid.
+    epoch: u32,
+    /// Number of the element last opened, over all documents.
+    element: u64,
 }
 
-/// The hash of a name alone, without the mark that a text in a tuple gets.
-#[inline]
-fn hash_of(state: &RandomState, name: &str) -> u64 {
-    let mut hasher = state.build_hasher();
-    hasher.write(name.as_bytes());
-    hasher.finish()
+impl Entry {
+    fn new(name: &str, start: u32, role: Role, prefix: u32) -> Entry {
+        let mut head = [0; LANES];
+        let kept = name.len().min(LANES);
+        head[..kept].copy_from_slice(&name.as_bytes()[..kept]);
+        let (numbers, namespace) = Default::default();
+        let len = name.len() as u32;
+        Entry { head, start, len, role, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2], namespace }
+    }
+
+    #[inline]
+    fn text<'t>(&self, all: &'t str) -> &'t str {
+        &all[self.start as usize..][..self.len as usize]
+    }
 }
 
-/// Names kept beyond one document, in bytes; above it the cache starts afresh.
-const KEPT_BYTES: usize = 256 << 10;
+impl Default for NameCache {
+    fn default() -> Self {
+        NameCache {
+            text: String::new(),
+            entries: vec![Entry::new("", 0, Role::Plain, NO_PREFIX)],
+            slots: Box::new([0; SLOTS]),
+            table: HashTable::new(),
+            bindings: Vec::new(),
+            binding_table: HashMap::default(),
+            namespaces: HashTable::new(),
+            hasher: RandomState::default(),
+            bytes: 0,
+            epoch: 1,
+            element: 0,
+        }
+    }
+}
+
+/// The slot of a name that is not empty, from its length and the first and last eight bytes of its head.
+#[inline(always)]
+fn slot(head: &Block, len: usize) -> usize {
+    let word = |at: usize| u64::from_le_bytes(head[at..].first_chunk().copied().unwrap_or_default());
+    let unused = 64 - 8 * len.min(8);
+    let (first, last) = (word(0) << unused, word(len.clamp(8, LANES) - 8) << unused);
+    let mixed = (first.swap_bytes() ^ last.rotate_left(29)).wrapping_add(len as u64);
+    (mixed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (64 - SLOTS.ilog2())) as usize
+}
 
 impl NameCache {
-    /// Starts a document.
-    pub(super) fn begin(&mut self) {
-        if self.text.len() > KEPT_BYTES || self.parse == u32::MAX {
-            self.text.clear();
-            self.entries.clear();
-            self.table.clear();
-            self.parse = 0;
+    /// Ends a document.
+    #[inline]
+    pub(super) fn finish(&mut self) {
+        // No document has enough tags to use up the other half of the epochs.
+        if self.bytes > KEPT_BYTES || self.epoch > u32::MAX / 2 {
+            *self = NameCache::default();
         }
-        self.parse += 1;
+        self.forget_numbers();
+    }
+
+    /// To be called when names were removed from the document.
+    #[inline]
+    pub(super) fn forget_numbers(&mut self) {
+        self.epoch += 1;
+    }
+
+    /// The entry that followed another last time.
+    #[inline(always)]
+    pub(super) fn predict(&self, (before, link): (u32, Link)) -> u32 {
+        self.entries[before as usize].next[link as usize].into()
+    }
+
+    /// Corrects a prediction.
+    #[inline(always)]
+    pub(super) fn learn(&mut self, (before, link): (u32, Link), entry: u32) {
+        self.entries[before as usize].next[link as usize] = u16::try_from(entry).unwrap_or_default();
+    }
+
+    /// As [`Self::entry`], for `len` bytes of the input.
+    #[inline(always)]
+    pub(super) fn find(&mut self, simd: impl Simd, input: Padded<'_>, at: usize, len: usize) -> Option<u32> {
+        if len == 0 {
+            return None;
+        }
+        let slot = slot(input.block(at), len);
+        let guess = u32::from(self.slots[slot]);
+        if self.expect(simd, input, at, guess) == Some(at + len) {
+            return Some(guess);
+        }
+        self.fill_slot(slot, &input.text[at..at + len])
+    }
+
+    #[cold]
+    fn fill_slot(&mut self, slot: usize, name: &str) -> Option<u32> {
+        let entry = self.entry(name)?;
+        self.slots[slot] = u16::try_from(entry).unwrap_or_default();
+        Some(entry)
+    }
+
+    /// The length of an entry's name, if a block starts with all of it.
+    #[inline(always)]
+    pub(super) fn starts(&self, simd: impl Simd, block: &Block, entry: u32) -> Option<usize> {
+        let entry = &self.entries[entry as usize];
+        (common_prefix(simd, &entry.head, block) >= entry.len as usize).then_some(entry.len as usize)
+    }
+
+    /// The offset after an entry's name, if the input continues with it at `at`.
+    #[inline(always)]
+    pub(super) fn expect(&self, simd: impl Simd, input: Padded<'_>, at: usize, entry: u32) -> Option<usize> {
+        let entry = &self.entries[entry as usize];
+        let (len, common) = (entry.len as usize, common_prefix(simd, &entry.head, input.block(at)));
+        (common >= len || (common == LANES && self.is_long_name(entry, input.text, at))).then_some(at + len)
+    }
+
+    #[cold]
+    fn is_long_name(&self, entry: &Entry, text: &str, at: usize) -> bool {
+        text.as_bytes()[at..].starts_with(entry.text(&self.text).as_bytes())
     }
 
     /// The entry of a qualified name; `None` if the text is not one.
-    #[inline]
     pub(super) fn entry(&mut self, name: &str) -> Option<u32> {
-        let hash = hash_of(&self.hasher, name);
+        let hash = self.hasher.hash_one(name);
         if let Some(at) = self.table.find(hash, |at| self.text(*at) == name) {
             return Some(*at);
         }
@@ -98,103 +253,159 @@ impl NameCache {
             (_, Some(5)) if name.starts_with("xmlns") => Role::Namespace,
             _ => Role::Plain,
         };
-        let start = u32::try_from(self.text.len()).ok()?;
-        self.text.push_str(name);
-        let name = Name::new(&name[..colon.unwrap_or(0)], &name[colon.map_or(0, |at| at + 1)..], "");
+        let prefix = colon.map_or(Some(NO_PREFIX), |colon| self.entry(&name[..colon]))?;
         let at = self.entries.len() as u32;
-        self.entries.push(Entry {
-            start,
-            end: self.text.len() as u32,
-            names: [name.clone(), name],
-            role,
-            seen: 0,
-            element: UNRESOLVED,
-            attribute: UNRESOLVED,
-        });
-        let (hasher, text, entries) = (&self.hasher, &self.text, &self.entries);
-        self.table.insert_unique(hash, at, |at| {
-            let entry = &entries[*at as usize];
-            hash_of(hasher, &text[entry.start as usize..entry.end as usize])
-        });
+        self.entries.push(Entry::new(name, u32::try_from(self.text.len()).ok()?, role, prefix));
+        self.text.push_str(name);
+        self.bytes += ITEM_BYTES + name.len();
+        self.table.insert_unique(hash, at, |at| self.hasher.hash_one(self.entries[*at as usize].text(&self.text)));
         Some(at)
     }
 
     /// The name as written.
     #[inline]
     pub(super) fn text(&self, at: u32) -> &str {
-        let entry = &self.entries[at as usize];
-        &self.text[entry.start as usize..entry.end as usize]
+        self.entries[at as usize].text(&self.text)
     }
 
     /// The prefix, empty if none.
+    #[inline]
     pub(super) fn prefix(&self, at: u32) -> &str {
-        &self.entries[at as usize].names[0].prefix
+        self.text(self.entries[at as usize].prefix)
     }
 
     /// The local part.
+    #[inline]
     pub(super) fn local(&self, at: u32) -> &str {
-        &self.entries[at as usize].names[0].local
-    }
-
-    /// The name in a namespace; `use_default` unless it is an attribute without prefix.
-    pub(super) fn name(&mut self, at: u32, use_default: bool, uri: &str) -> &Name {
-        let name = &mut self.entries[at as usize].names[usize::from(use_default)];
-        if !is_same(&name.uri, uri) {
-            *name = Name::new(&name.prefix, &name.local, uri);
-        }
-        name
-    }
-
-    /// A number that the name has in this document, in whichever role and scope.
-    pub(super) fn number(&self, at: u32) -> Option<u32> {
-        let entry = &self.entries[at as usize];
-        let known = [entry.element, entry.attribute].into_iter().find(|known| known.parse == self.parse);
-        known.map(|known| known.name)
+        &self.text(at)[self.prefix(at).len() + usize::from(self.has_prefix(at))..]
     }
 
     /// Whether the name has a prefix.
+    #[inline]
     pub(super) fn has_prefix(&self, at: u32) -> bool {
-        !self.prefix(at).is_empty()
+        self.entries[at as usize].prefix != NO_PREFIX
     }
 
     /// What the name means as an attribute.
+    #[inline]
     pub(super) fn role(&self, at: u32) -> Role {
         self.entries[at as usize].role
     }
 
-    /// Marks the name as an attribute of an element; false if that element had it already.
-    pub(super) fn mark(&mut self, at: u32, element: u64) -> bool {
-        std::mem::replace(&mut self.entries[at as usize].seen, element) != element
-    }
-
-    /// Whether the element has this attribute.
-    pub(super) fn is_marked(&self, at: u32, element: u64) -> bool {
-        self.entries[at as usize].seen == element
-    }
-
-    /// The number of the name as an element in a scope, if it was resolved there last.
+    /// Begins a tag, in which no name is marked yet.
     #[inline]
-    pub(super) fn element(&self, at: u32, scope: u32) -> Option<u32> {
-        self.valid(self.entries[at as usize].element, scope)
+    pub(super) fn next_element(&mut self) {
+        self.element += 1;
     }
 
-    /// The number of the name as an attribute in a scope, if it was resolved there last.
+    /// Marks the name as an attribute of the tag; false if the tag had it already.
     #[inline]
-    pub(super) fn attribute(&self, at: u32, scope: u32) -> Option<u32> {
-        self.valid(self.entries[at as usize].attribute, scope)
+    pub(super) fn mark(&mut self, at: u32) -> bool {
+        std::mem::replace(&mut self.entries[at as usize].seen, self.element) != self.element
     }
 
-    fn valid(&self, found: Resolved, scope: u32) -> Option<u32> {
-        (found.parse == self.parse && found.scope == scope).then_some(found.name)
+    /// Whether the tag has this attribute.
+    pub(super) fn is_marked(&self, at: u32) -> bool {
+        self.entries[at as usize].seen == self.element
     }
 
-    /// Keeps the number of an element name.
-    pub(super) fn set_element(&mut self, at: u32, scope: u32, name: u32) {
-        self.entries[at as usize].element = Resolved { parse: self.parse, scope, name };
+    /// The number of a name in the document, to which it is added if new; `None` if its prefix is not declared.
+    #[inline(always)]
+    pub(super) fn number(&mut self, at: u32, usage: Usage, scope: u32, builder: &mut TreeBuilder) -> Option<u32> {
+        match self.valid(self.entries[at as usize].numbers[usage as usize], scope) {
+            Some(number) => Some(number),
+            None => self.resolve(at, usage, scope, builder),
+        }
     }
 
-    /// Keeps the number of an attribute name.
-    pub(super) fn set_attribute(&mut self, at: u32, scope: u32, name: u32) {
-        self.entries[at as usize].attribute = Resolved { parse: self.parse, scope, name };
+    /// All that the scanner needs of a name in a tag, with one lookup; marks an attribute. `None` if the name is reserved
+    /// for namespaces, is a duplicate attribute or has an undeclared prefix.
+    #[inline(always)]
+    pub(super) fn visit(&mut self, at: u32, usage: Usage, builder: &mut TreeBuilder) -> Option<Visit> {
+        let entry = &mut self.entries[at as usize];
+        if entry.role != Role::Plain
+            || (usage == Usage::Attribute && std::mem::replace(&mut entry.seen, self.element) == self.element)
+        {
+            return None;
+        }
+        let (has_prefix, next_attribute) = (entry.prefix != NO_PREFIX, entry.next[Link::Attribute as usize].into());
+        let stamped = entry.numbers[usage as usize];
+        let number = match self.valid(stamped, builder.scope()) {
+            Some(number) => number,
+            None => {
+                unlikely();
+                self.resolve(at, usage, builder.scope(), builder)?
+            }
+        };
+        Some(Visit { number, has_prefix, next_attribute })
+    }
+
+    #[inline(always)]
+    fn valid(&self, stamped: Stamped, scope: u32) -> Option<u32> {
+        (stamped.epoch == self.epoch && stamped.scope == scope).then_some(stamped.value)
+    }
+
+    #[inline(never)]
+    fn resolve(&mut self, at: u32, usage: Usage, scope: u32, builder: &mut TreeBuilder) -> Option<u32> {
+        let entry = &self.entries[at as usize];
+        let (prefix, mut binding) = (entry.prefix, entry.bindings[usage as usize]);
+        let namespace = if prefix == NO_PREFIX && usage == Usage::Attribute {
+            NO_NAMESPACE
+        } else {
+            match self.valid(self.entries[prefix as usize].namespace, scope) {
+                Some(namespace) => namespace,
+                None => self.resolve_prefix(at, scope, builder)?,
+            }
+        };
+        if self.bindings.get(binding as usize).is_none_or(|last| last.namespace != namespace) {
+            binding = self.binding(at, namespace);
+        }
+        let bound = &mut self.bindings[binding as usize];
+        if builder.names().get(bound.number as usize).is_none_or(|name| !name.is_copy_of(&bound.name)) {
+            bound.number = builder.push_name(bound.name.clone());
+        }
+        let entry = &mut self.entries[at as usize];
+        entry.bindings[usage as usize] = binding;
+        entry.numbers[usage as usize] = Stamped { epoch: self.epoch, scope, value: bound.number };
+        Some(bound.number)
+    }
+
+    /// The namespace of an entry's prefix in a scope.
+    #[cold]
+    fn resolve_prefix(&mut self, at: u32, scope: u32, builder: &TreeBuilder) -> Option<u32> {
+        let uri = builder.resolve(scope, self.prefix(at))?;
+        let value = if uri.is_empty() { NO_NAMESPACE } else { self.namespace(at, uri) };
+        let prefix = self.entries[at as usize].prefix;
+        self.entries[prefix as usize].namespace = Stamped { epoch: self.epoch, scope, value };
+        Some(value)
+    }
+
+    /// The namespace of a URI. If it is new, the entry gets its first binding.
+    fn namespace(&mut self, at: u32, uri: &str) -> u32 {
+        let hash = self.hasher.hash_one(uri);
+        if let Some(known) = self.namespaces.find(hash, |first| *self.bindings[*first as usize].name.uri == *uri) {
+            return *known;
+        }
+        let first = self.bind(at, self.bindings.len() as u32, Name::new(self.prefix(at), self.local(at), uri));
+        let rehash = |first: &u32| self.hasher.hash_one(&*self.bindings[*first as usize].name.uri);
+        self.namespaces.insert_unique(hash, first, rehash);
+        first
+    }
+
+    #[cold]
+    fn binding(&mut self, at: u32, namespace: u32) -> u32 {
+        if let Some(known) = self.binding_table.get(&(at, namespace)) {
+            return *known;
+        }
+        let uri = self.bindings.get(namespace as usize).map_or("", |first| &first.name.uri);
+        self.bind(at, namespace, Name::new(self.prefix(at), self.local(at), uri))
+    }
+
+    fn bind(&mut self, at: u32, namespace: u32, name: Name) -> u32 {
+        let binding = self.bindings.len() as u32;
+        self.bytes += ITEM_BYTES + self.text(at).len() + name.uri.len();
+        self.bindings.push(Binding { name, namespace, number: 0 });
+        self.binding_table.insert((at, namespace), binding);
+        binding
     }
 }

@@ -1,54 +1,23 @@
-//! From text to tree: quick-xml's events, made strict. What concerns tags is in `elements`.
+//! From text to tree: the rules for each token. Those for tags are in `elements`, the hot loop is in `scanner`.
 
 use std::cell::OnceCell;
 
-use quick_xml::Reader;
-use quick_xml::errors::{Error, IllFormedError, SyntaxError};
-use quick_xml::events::Event;
-
 use super::attributes::RawAttribute;
-use super::chars::{find_forbidden, is_blank, push_normalised};
+use super::builder::TreeBuilder;
+use super::chars::{is_blank, push_normalised};
 use super::declaration;
 use super::dtd::{self, Dtd};
-use super::encoding;
 use super::error::DocumentError;
 use super::expansion::{Expansion, reference_character, unusable};
 use super::limits::Limits;
 use super::markup::{check_comment, split_instruction};
 use super::names::NameCache;
-use super::tree::{Document, TreeBuilder};
+use super::scanner::Scan;
+use super::search::{Forbidden, Padded, Tail};
+use super::simd::Backend;
+use super::tokens::{self, CDATA_END, NO_MARKUP, Token};
 
-/// Reads a document from bytes; the encoding is found as XML 1.0 appendix F says.
-///
-/// # Errors
-/// Whatever is not well-formed, ill-encoded or above a limit, with its position.
-pub fn parse(input: &[u8], limits: &Limits) -> Result<Document, DocumentError> {
-    Parser::new(limits.clone()).parse(input)
-}
-
-/// Reads a document from text; an encoding named in its XML declaration is ignored, since decoding is done.
-///
-/// # Errors
-/// Whatever is not well-formed or above a limit, with its position.
-pub fn parse_str(input: &str, limits: &Limits) -> Result<Document, DocumentError> {
-    Parser::new(limits.clone()).parse_str(input)
-}
-
-const DOCTYPE: &str = "<!DOCTYPE";
-
-const NO_MARKUP: &str = "'<!' begins a comment ('<!--'), a CDATA section ('<![CDATA[') or, once and before the document \
-                         element, the document type declaration ('<!DOCTYPE'); none of them found";
-
-/// A reader that keeps its scratch memory from one document to the next.
-#[derive(Debug)]
-pub struct Parser {
-    limits: Limits,
-    names: NameCache,
-    scratch: Scratch,
-    /// Number of the element last opened, over all documents.
-    element: u64,
-}
-
+/// Buffers that are kept from one document to the next.
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
     pub(super) attributes: Vec<RawAttribute>,
@@ -59,88 +28,33 @@ pub(super) struct Scratch {
     pub(super) value: String,
 }
 
-impl Parser {
-    /// A reader with these limits.
-    pub fn new(limits: Limits) -> Self {
-        Parser { limits, names: NameCache::default(), scratch: Scratch::default(), element: 0 }
-    }
-
-    /// The limits it reads with.
-    pub fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    /// Reads a document from bytes, like [`parse`].
-    ///
-    /// # Errors
-    /// As [`parse`].
-    pub fn parse(&mut self, input: &[u8]) -> Result<Document, DocumentError> {
-        self.check_size(input.len())?;
-        let text = encoding::decode(input)?;
-        self.read(&text)
-    }
-
-    /// Reads a document from text, like [`parse_str`].
-    ///
-    /// # Errors
-    /// As [`parse_str`].
-    pub fn parse_str(&mut self, input: &str) -> Result<Document, DocumentError> {
-        self.check_size(input.len())?;
-        self.read(input.strip_prefix('\u{FEFF}').unwrap_or(input))
-    }
-
-    fn check_size(&self, bytes: usize) -> Result<(), DocumentError> {
-        if bytes <= self.limits.document_bytes {
-            return Ok(());
-        }
-        let error = DocumentError::limit(0, "document_bytes", self.limits.document_bytes, bytes, "bytes of a document");
-        Err(error.locate(""))
-    }
-
-    fn read(&mut self, source: &str) -> Result<Document, DocumentError> {
-        self.names.begin();
-        self.scratch.open.clear();
-        let dtd = OnceCell::new();
-        Reading::new(self, source, &dtd).and_then(Reading::document).map_err(|error| error.locate(source))
-    }
+/// The limits that the scanner checks at each token, ready to compare.
+pub(super) struct Bounds {
+    pub(super) depth: usize,
+    pub(super) attributes: usize,
+    pub(super) name_bytes: usize,
+    pub(super) text_bytes: usize,
+    pub(super) nested_text_bytes: usize,
+    nodes: usize,
+    /// Whether the document may be large enough to reach a limit on text or values.
+    pub(super) is_tight: bool,
 }
 
 /// A text that is being read: the document, or the replacement text of an entity in content.
 pub(super) struct Frame<'a> {
     pub(super) text: &'a str,
-    reader: Reader<&'a [u8]>,
+    /// Where the next token starts.
+    pub(super) at: usize,
     /// In an entity: its name and the offset of the reference.
     pub(super) entity: Option<(&'a str, usize)>,
     /// Elements open outside.
     pub(super) depth: usize,
-    /// Whether line ends must be normalised; in entities they are already.
-    has_cr: bool,
-    has_cdata_end: bool,
 }
 
-impl<'a> Frame<'a> {
-    /// quick-xml drops a byte order mark where a text starts, so the text must not start with one.
-    fn new(text: &'a str, entity: Option<(&'a str, usize)>, depth: usize) -> Self {
-        let bytes = text.as_bytes();
-        let mut reader = Reader::from_str(text);
-        // End tags are compared with the names of open elements here, where those are numbers already.
-        let config = reader.config_mut();
-        config.check_end_names = false;
-        config.allow_unmatched_ends = true;
-        Frame {
-            text,
-            reader,
-            entity,
-            depth,
-            has_cr: entity.is_none() && memchr::memchr(b'\r', bytes).is_some(),
-            has_cdata_end: memchr::memmem::find(bytes, b"]]>").is_some(),
-        }
-    }
-
-    /// Where the next event starts in this text, or the last one ended.
-    #[inline]
-    fn at(&self) -> usize {
-        self.reader.buffer_position() as usize
+impl Frame<'_> {
+    /// Whether a part of this text has line ends to normalise; in entities that is done already.
+    fn has_cr(&self, part: &str) -> bool {
+        self.entity.is_none() && memchr::memchr(b'\r', part.as_bytes()).is_some()
     }
 
     /// Offset in the document of a place in this text.
@@ -156,8 +70,10 @@ pub(super) struct Reading<'a, 'p> {
     pub(super) limits: &'p Limits,
     pub(super) names: &'p mut NameCache,
     pub(super) scratch: &'p mut Scratch,
-    pub(super) element: &'p mut u64,
+    pub(super) bounds: Bounds,
     pub(super) dtd: &'a OnceCell<Dtd>,
+    /// The DTD, if it declares attributes.
+    pub(super) attribute_dtd: Option<&'a Dtd>,
     standalone: bool,
     pub(super) expansion: Expansion,
     pub(super) builder: TreeBuilder,
@@ -165,130 +81,109 @@ pub(super) struct Reading<'a, 'p> {
     outer: Vec<Frame<'a>>,
     pub(super) frame: Frame<'a>,
     pub(super) root_seen: bool,
+    /// False once the scanner has seen an error ahead.
+    pub(super) is_scanning: bool,
 }
 
 impl<'a, 'p> Reading<'a, 'p> {
-    fn new(parser: &'p mut Parser, source: &'a str, dtd: &'a OnceCell<Dtd>) -> Result<Self, DocumentError> {
-        if source.len() > u32::MAX as usize {
-            let what = "bytes of a decoded document";
-            return Err(DocumentError::limit(0, "document_bytes", u32::MAX as usize, source.len(), what));
+    #[inline]
+    pub(super) fn new(
+        source: &'a str,
+        limits: &'p Limits,
+        names: &'p mut NameCache,
+        scratch: &'p mut Scratch,
+        dtd: &'a OnceCell<Dtd>,
+        builder: TreeBuilder,
+    ) -> Self {
+        let Limits { attributes, name_bytes, text_bytes, nodes, .. } = *limits;
+        let (depth, nested_text_bytes) = (limits.depth.min(u16::MAX as usize - 1), limits.nested_text_bytes());
+        let is_tight = source.len() > text_bytes || source.len().saturating_mul(depth) > nested_text_bytes;
+        Reading {
+            source,
+            limits,
+            names,
+            scratch,
+            bounds: Bounds { depth, attributes, name_bytes, text_bytes, nested_text_bytes, nodes, is_tight },
+            dtd,
+            attribute_dtd: None,
+            standalone: false,
+            expansion: Expansion::new(limits, source.len()),
+            builder,
+            outer: Vec::new(),
+            frame: Frame { text: source, at: 0, entity: None, depth: 0 },
+            root_seen: false,
+            // Where even the document node is too many, the first token is an error.
+            is_scanning: nodes > 0,
         }
-        if let Some((at, c)) = find_forbidden(source) {
+    }
+
+    /// Reads the whole document into the builder.
+    pub(super) fn read(&mut self, backend: Backend) -> Result<(), DocumentError> {
+        let input = Padded { text: self.source, tail: &Tail::of(self.source) };
+        if let Some((at, c)) = backend.run(Forbidden(input)) {
             let message = format!("the character U+{:04X} is not allowed in XML", c as u32);
             return Err(DocumentError::malformed(at, message));
         }
-        if source.starts_with('\u{FEFF}') {
+        if self.source.starts_with('\u{FEFF}') {
             return Err(DocumentError::malformed(0, "U+FEFF found outside the document element"));
         }
-        Ok(Reading {
-            source,
-            limits: &parser.limits,
-            names: &mut parser.names,
-            scratch: &mut parser.scratch,
-            element: &mut parser.element,
-            dtd,
-            standalone: false,
-            expansion: Expansion::new(&parser.limits, source.len()),
-            builder: TreeBuilder::new(source.len()),
-            outer: Vec::new(),
-            frame: Frame::new(source, None, 0),
-            root_seen: false,
-        })
-    }
-
-    fn document(mut self) -> Result<Document, DocumentError> {
-        loop {
-            let at = self.frame.at();
-            let offset = self.frame.place(at);
-            match self.frame.reader.read_event() {
-                Ok(Event::Start(tag)) => self.start(&tag, at, offset, false)?,
-                Ok(Event::Empty(tag)) => self.start(&tag, at, offset, true)?,
-                Ok(Event::End(tag)) => self.end(tag.name().0, offset)?,
-                Ok(Event::Text(text)) => self.text(&text, offset)?,
-                Ok(Event::GeneralRef(body)) => self.reference(&body, offset)?,
-                Ok(Event::CData(inside)) => self.cdata(&inside, offset)?,
-                Ok(Event::Comment(inside)) => self.comment(&inside, at, offset)?,
-                Ok(Event::PI(inside)) => self.instruction(&inside, offset)?,
-                Ok(Event::Decl(_)) => self.declaration(offset)?,
-                Ok(Event::DocType(_)) => self.doctype(at, offset)?,
-                Ok(Event::Eof) => {
-                    if self.leave(offset)? {
-                        return Ok(self.builder.finish());
-                    }
-                }
-                Err(error) => return Err(self.syntax(&error, at, offset)),
-            }
-            if self.builder.node_count() > self.limits.nodes {
-                let (limit, given) = (self.limits.nodes, self.builder.node_count());
-                return Err(DocumentError::limit(offset, "nodes", limit, given, "nodes and names of a document"));
-            }
+        if let Some(len) = declaration::usual(self.source.as_bytes()) {
+            self.frame.at = len;
+            self.check_nodes(0)?;
         }
-    }
-
-    /// The XML declaration, or what looks like one where none may be.
-    fn declaration(&mut self, offset: usize) -> Result<(), DocumentError> {
-        if offset == 0 {
-            let declaration = declaration::parse(self.source)?;
-            if declaration.len > 0 {
-                self.standalone = declaration.standalone;
+        loop {
+            if self.is_scanning && self.frame.entity.is_none() {
+                backend.run(Scan(self, &input))?;
+            }
+            let offset = self.frame.place(self.frame.at);
+            if self.frame.at < self.frame.text.len() {
+                self.token(offset)?;
+            } else if self.leave(offset)? {
                 return Ok(());
             }
+            self.check_nodes(offset)?;
         }
-        self.instruction("xml", offset)
     }
 
-    /// A document type declaration: quick-xml finds its end, what stands in it is read by us.
+    fn token(&mut self, offset: usize) -> Result<(), DocumentError> {
+        let Frame { text, at, .. } = self.frame;
+        let (token, len) = tokens::next(&text[at..]).map_err(|message| DocumentError::malformed(offset, message))?;
+        self.frame.at += len;
+        match token {
+            Token::Start { inside, is_empty } => self.start(inside, at, offset, is_empty),
+            Token::Unclosed => Err(self.unclosed(at, offset)),
+            Token::End(name) => self.end(name, offset),
+            Token::Text(text) => self.text(text, offset),
+            Token::Reference(body) => self.reference(body, offset),
+            Token::CData(inside) => self.cdata(inside, offset),
+            Token::Comment(inside) => self.comment(inside, at, offset),
+            Token::Instruction(inside) => self.instruction(inside, offset),
+            Token::Doctype => self.doctype(at, offset),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn check_nodes(&self, offset: usize) -> Result<(), DocumentError> {
+        let (limit, given) = (self.bounds.nodes, self.builder.node_count());
+        if given > limit {
+            return Err(DocumentError::limit(offset, "nodes", limit, given, "nodes and names of a document"));
+        }
+        Ok(())
+    }
+
     fn doctype(&mut self, at: usize, offset: usize) -> Result<(), DocumentError> {
-        if self.root_seen || !self.frame.text[at..].starts_with(DOCTYPE) {
+        if self.root_seen {
             return Err(DocumentError::malformed(offset, NO_MARKUP));
         }
         let (dtd, end) = dtd::parse(self.source, at, self.standalone, self.limits, &mut self.expansion)?;
-        if end != self.frame.at() {
-            let message = "the document type declaration ends where a quote, comment or bracket in it is still open";
-            return Err(DocumentError::malformed(end, message));
+        if self.dtd.set(dtd).is_err() {
+            return Err(DocumentError::malformed(offset, "a second document type declaration found"));
         }
-        match self.dtd.set(dtd) {
-            Ok(()) => Ok(()),
-            Err(_) => Err(DocumentError::malformed(offset, "a second document type declaration found")),
-        }
-    }
-
-    /// An error of quick-xml in our words.
-    #[cold]
-    fn syntax(&mut self, error: &Error, at: usize, offset: usize) -> DocumentError {
-        let rest = &self.frame.text[at..];
-        if !self.root_seen && rest.starts_with(DOCTYPE) {
-            // Our own reading says more exactly what is wrong inside.
-            let read = dtd::parse(self.source, at, self.standalone, self.limits, &mut self.expansion);
-            let message = "the document type declaration is not closed, '>' expected";
-            return read.err().unwrap_or_else(|| DocumentError::malformed(offset, message));
-        }
-        let message = match error {
-            Error::Syntax(
-                SyntaxError::UnclosedTag
-                | SyntaxError::UnclosedSingleQuotedAttributeValue
-                | SyntaxError::UnclosedDoubleQuotedAttributeValue,
-            ) => {
-                if !rest.starts_with("</") {
-                    return self.unclosed(at, offset);
-                }
-                "the end tag is not closed, '>' expected"
-            }
-            Error::Syntax(SyntaxError::UnclosedComment) if rest.starts_with("<!--") => {
-                "the comment is not closed, '-->' expected"
-            }
-            Error::Syntax(SyntaxError::UnclosedCData) if rest.starts_with("<![CDATA[") => {
-                "the CDATA section is not closed, ']]>' expected"
-            }
-            Error::Syntax(SyntaxError::UnclosedPI | SyntaxError::UnclosedXmlDecl) => {
-                "the processing instruction is not closed, '?>' expected"
-            }
-            Error::IllFormed(IllFormedError::UnclosedReference) => {
-                "'&' found without a reference: '&amp;' or ';' expected"
-            }
-            _ => NO_MARKUP,
-        };
-        DocumentError::malformed(offset, message)
+        self.attribute_dtd = self.dtd.get().filter(|dtd| dtd.has_attributes());
+        // Entities and default attributes can make the text longer than the document.
+        self.bounds.is_tight = true;
+        self.frame.at = end;
+        Ok(())
     }
 
     fn cdata(&mut self, inside: &str, offset: usize) -> Result<(), DocumentError> {
@@ -307,9 +202,7 @@ impl<'a, 'p> Reading<'a, 'p> {
             let message = "text found outside the document element";
             return Err(DocumentError::malformed(offset + at, message));
         }
-        if self.frame.has_cdata_end
-            && let Some(at) = memchr::memmem::find(text.as_bytes(), b"]]>")
-        {
+        if let Some(at) = CDATA_END.find(text.as_bytes()) {
             let message = "']]>' found in text, ']]&gt;' expected";
             return Err(DocumentError::malformed(self.frame.entity.map_or(offset + at, |_| offset), message));
         }
@@ -318,7 +211,7 @@ impl<'a, 'p> Reading<'a, 'p> {
 
     /// Adds text with its line ends normalised.
     fn push_text(&mut self, text: &str, offset: usize) -> Result<(), DocumentError> {
-        if self.frame.has_cr && memchr::memchr(b'\r', text.as_bytes()).is_some() {
+        if self.frame.has_cr(text) {
             self.scratch.value.clear();
             push_normalised(&mut self.scratch.value, text);
             self.builder.text(&self.scratch.value, offset);
@@ -374,7 +267,7 @@ impl<'a, 'p> Reading<'a, 'p> {
         if rest.len() < text.len() {
             self.push_text(&text[..text.len() - rest.len()], offset)?;
         }
-        let frame = Frame::new(rest, Some((name, offset)), self.scratch.open.len());
+        let frame = Frame { text: rest, at: 0, entity: Some((name, offset)), depth: self.scratch.open.len() };
         self.outer.push(std::mem::replace(&mut self.frame, frame));
         Ok(())
     }
@@ -389,13 +282,21 @@ impl<'a, 'p> Reading<'a, 'p> {
         Ok(())
     }
 
+    /// A processing instruction, or the XML declaration.
     fn instruction(&mut self, inside: &str, offset: usize) -> Result<(), DocumentError> {
+        if offset == 0 {
+            let declaration = declaration::parse(self.source)?;
+            if declaration.len > 0 {
+                self.standalone = declaration.standalone;
+                return Ok(());
+            }
+        }
         let (target, data) = split_instruction(inside).map_err(|message| DocumentError::malformed(offset, message))?;
-        self.name(target, offset)?;
+        let target = self.name(target, offset)?;
         self.check_leaf(inside, offset, "bytes of one processing instruction")?;
         let mut buffer = std::mem::take(&mut self.scratch.value);
         let data = self.normalised(data, &mut buffer);
-        let target = self.builder.intern("", target, "");
+        let target = self.attribute_name(target, self.builder.scope(), offset)?;
         self.builder.processing_instruction(target, data, offset);
         self.scratch.value = buffer;
         Ok(())
@@ -409,7 +310,7 @@ impl<'a, 'p> Reading<'a, 'p> {
     }
 
     fn normalised<'t>(&self, text: &'t str, buffer: &'t mut String) -> &'t str {
-        if !self.frame.has_cr {
+        if !self.frame.has_cr(text) {
             return text;
         }
         buffer.clear();

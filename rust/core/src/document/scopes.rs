@@ -8,7 +8,7 @@ use std::hash::Hash;
 use super::tree::is_same;
 
 /// One namespace declaration, linked to the ones it shadows or adds to.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scope {
     /// The scope this one extends (index), `u32::MAX` for the outermost.
     pub parent: u32,

@@ -1,4 +1,4 @@
-//! The one file with unsafe code: memory-mapping a file.
+//! Memory-mapping a file, which needs unsafe code.
 #![allow(unsafe_code)]
 
 use memmap2::Mmap;

@@ -27,8 +27,7 @@ pub fn process_documents<W, T: Send>(
     give_back: impl Fn(W) + Sync,
 ) -> Vec<Result<T, DocumentError>> {
     let next = AtomicUsize::new(0);
-    let work = || {
-        let mut parser = Parser::new(limits.clone());
+    let read = |parser: &mut Parser| {
         let mut own = worker();
         let mut done: Vec<(usize, Result<T, DocumentError>)> = Vec::new();
         loop {
@@ -41,12 +40,18 @@ pub fn process_documents<W, T: Send>(
                     DocumentInput::Bytes(bytes, stream) => (parser.parse(bytes), stream),
                     DocumentInput::Text(text, stream) => (parser.parse_str(text), stream),
                 };
-                done.push((number, parsed.map(|document| process(&mut own, &document, stream))));
+                let outcome = parsed.map(|document| {
+                    let outcome = process(&mut own, &document, stream);
+                    parser.recycle(document);
+                    outcome
+                });
+                done.push((number, outcome));
             }
         }
         give_back(own);
         done
     };
+    let work = || Parser::with_cached(limits, read);
     let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
     if threads == 1 {
         return work().into_iter().map(|(_, outcome)| outcome).collect();
