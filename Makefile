@@ -96,6 +96,7 @@ quick: install ## the Python tests without Spark and without the long ones (3 to
 soak: install wheel ## the long runs: drivers that are killed, millions of documents against the oracle, hostile documents (hours)
 	$(PYTEST) -m soak
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
+	SDX_TEST_MUTATIONS=10000000 cargo test --package sardonyx-core --locked --profile quick --lib mutated_documents_agree
 
 newest: ## `make test` with the newest versions that pyproject.toml allows, and the newest PySpark, in .venv-newest
 	rm -rf .venv-newest
