@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import threading
 from pathlib import Path
@@ -86,7 +87,7 @@ def test_records_say_why_they_cannot_be_read(tmp_path):
 
 @pytest.mark.parametrize(
     ("record", "is_stream", "is_remote"),
-    [("ship", False, False), ("ship", True, False), (None, False, False), (None, True, False), (None, False, True)],
+    [*itertools.product(["ship", None], [False, True], [False]), (None, False, True), ("ship", True, True)],
 )
 def test_pipelines_unpack_with_the_ids_of_all_runners(spark, tmp_path, record, is_stream, is_remote):
     for name, content in (DUMPS if record else FILES).items():
@@ -96,7 +97,7 @@ def test_pipelines_unpack_with_the_ids_of_all_runners(spark, tmp_path, record, i
     broker.save(tmp_path / "index")
     source = {"path": str(tmp_path / "in"), "record": record, "stream": "fleet"}
     if is_remote:
-        source = {"path": "viewfs://port/d/in", "options": {"fs.viewfs.mounttable.port.link./d": tmp_path.as_uri()}}
+        source |= {"path": "viewfs://port/d/in", "options": {"fs.viewfs.mounttable.port.link./d": tmp_path.as_uri()}}
     checkpoint, out = str(tmp_path / "checkpoint") if is_stream else None, str(tmp_path / "out")
     given = {"source": source, "subscriptions": str(tmp_path / "index"), "sink": out, "checkpoint": checkpoint}
     run_pipeline(PipelineSettings(**given, dtd=DTD), spark=spark)

@@ -22,7 +22,7 @@ from sardonyx.spark.kafka import checkpoint_id
 from sardonyx.spark.pipeline.writing import open_sink
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
-URI = "viewfs://lake/d/x"
+URI = "unknown://lake/d/x"
 COLUMNS = {"payload": "value", "document_id": "value"}
 
 
@@ -183,17 +183,17 @@ def test_match_each_batch_notices_that_either_part_is_new(spark, folder):
         run("new-pins", "state")
 
 
-def test_uris_are_refused_where_a_local_path_is_needed(tmp_path, monkeypatch):
+def test_a_uri_without_a_file_system_is_refused(spark, original, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for name in ("checkpoint", "subscriptions", "dtd"):
-        with pytest.raises(SettingsError, match=f"{name} must be a local path"):
-            run_pipeline(settings(tmp_path, **{name: URI}))
-        with pytest.raises(SettingsError, match=f"{name} must be a local path"):
+        with pytest.raises(SettingsError, match=f"{name} .* Spark cannot open"):
+            run_pipeline(settings(original, **{name: URI}), spark=spark)
+        with pytest.raises(SettingsError, match=f"{name} .* Spark cannot open"):
             match_each_batch(**{"subscriptions": "s.txt", "checkpoint": "state", name: URI}, write=print, **COLUMNS)
-    with pytest.raises(SettingsError, match="subscriptions must be a local path"):
+    with pytest.raises(SettingsError, match=r"subscriptions .* Spark cannot open"):
         matcher(URI)
     assert "--keep must be a local path" in CliRunner().invoke(main, ["demo", "--keep", URI]).output
-    assert "must be a local path" in CliRunner().invoke(main, ["run", "--source", ".", "-s", URI]).output
+    assert "Spark cannot open" in CliRunner().invoke(main, ["run", "--source", ".", "-s", URI]).output
     assert list(tmp_path.iterdir()) == []
 
 
@@ -203,7 +203,7 @@ def test_state_that_an_earlier_release_misplaced_is_found(tmp_path, monkeypatch)
     for uri in (URI, "file:///state"):
         drop(Path(uri, "sardonyx-pins"), "0.json", "{}")
     assert opened("file:///state").folder.path == tmp_path / "file:" / "state"
-    with pytest.raises(SettingsError, match=f"{tmp_path}/viewfs:/lake/d/x: give that path"):
+    with pytest.raises(SettingsError, match=f"{tmp_path}/unknown:/lake/d/x: give that path"):
         opened(URI)
     drop(tmp_path / "a%20b" / "offsets", "0", "")
     assert opened("a b").logs.folder.path == tmp_path / "a%20b"
@@ -217,8 +217,6 @@ def test_source_and_sink_on_a_default_file_system_that_is_not_local(spark, folde
         assert "not on fs.defaultFS" in caplog.text
         with pytest.raises(SettingsError, match="viewfs://lake/d/remote holds results of another run"):
             run_pipeline(settings(folder, **remote | {"checkpoint": str(folder / "second")}), spark=spark)
-        with pytest.raises(SettingsError, match="local or mounted files only"):
-            run_pipeline(settings(folder, source={"path": "/d/in", "record": "sku"}), spark=spark)
         assert pairs(read_results(spark, "viewfs://lake/d/remote")) == {("02.xml", "label")}
 
 

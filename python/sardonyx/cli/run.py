@@ -18,7 +18,7 @@ from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import from_microseconds
-from sardonyx.system.locations import local_path
+from sardonyx.system.locations import is_remote, local_path
 
 if TYPE_CHECKING:
     from sardonyx.spark import BatchReport, PipelineSettings
@@ -75,7 +75,12 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @RECORD
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of the documents, for subscriptions to a stream.")
-@click.option("-s", "--subscriptions", metavar="PATH", help="A subscriptions file or folder, or a saved index.")
+@click.option(
+    "-s",
+    "--subscriptions",
+    metavar="PATH",
+    help="A subscriptions file or folder, a saved index, table:NAME, or the URL of a store.",
+)
 @click.option("--dtd", metavar="FILE", help="The DTD that most documents follow. Files get their entities from it.")
 @click.option("--sink", metavar="PATH", help="Where the results go.  [default: print them]")
 @click.option("--sink-format", metavar="NAME", help="Spark's format of the sink.  [default: parquet with --sink]")
@@ -103,8 +108,8 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
     """Run subscriptions over documents with Spark.
 
     Spark reads the documents and writes the results, in any of its formats: files, tables, topics. With a checkpoint
-    it is a stream, which goes on where it stopped and takes up changed subscriptions between batches. Needs the extra
-    `spark`.
+    it is a stream, which goes on where it stopped and takes up changed subscriptions between batches. Paths may be URIs
+    of any of Spark's file systems, such as s3a://bucket/state. Needs the extra `spark`.
 
     \b
     Examples:
@@ -195,17 +200,19 @@ def _check(settings: PipelineSettings) -> None:
     """Raise what is wrong with the places that a pipeline names, before Spark starts, which is slow to tell."""
     from sardonyx.generations import is_published
     from sardonyx.spark.column.population import local_dtd
+    from sardonyx.spark.subscriptions import is_external
 
     is_local = places.default_file_system_is_local(settings.spark)
     if settings.source.path is not None and is_local:
         places.check_source(settings.source.path, settings.checkpoint is not None)
     if settings.source.record is not None:
         check_record(settings.source.record)
-    if (dtd := local_dtd(settings.dtd)) is not None:
+    if not is_remote(settings.dtd) and (dtd := local_dtd(settings.dtd)) is not None:
         read_schema(dtd)
-    subscriptions = local_path(settings.subscriptions, "subscriptions")
-    if not is_published(subscriptions):
-        places.check_subscriptions(str(subscriptions))
+    if not is_external(settings.subscriptions):
+        subscriptions = local_path(settings.subscriptions, "subscriptions")
+        if not is_published(subscriptions):
+            places.check_subscriptions(str(subscriptions))
     if settings.sink.path is not None and is_local:
         places.check_sink(settings.sink.path, is_new=settings.checkpoint is None and not settings.sink.by_outcome)
 

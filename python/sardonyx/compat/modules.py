@@ -46,7 +46,7 @@ MOVED = {
     "spark.columns": "spark.column.functions",
     "spark.followed": "spark.streams.followed",
     "spark.following": "spark.streams.each_batch",
-    "spark.growing": "spark.inputs.growing",
+    "spark.growing": "system.growing",
     "spark.join_state": "spark.joins.state",
     "spark.joining": "spark.joins.batch",
     "spark.kafka_options": "spark.sites.kafka_options",

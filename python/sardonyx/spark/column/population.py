@@ -19,10 +19,13 @@ from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
-from sardonyx.spark.versions import to_arrow
+from sardonyx.spark.subscriptions import FileSource, Source, is_external, open_source
+from sardonyx.spark.subscriptions.tables import registered
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.tabular import Defaults
-from sardonyx.system.locations import local_path, uri_scheme
+from sardonyx.system.locations import is_remote, local_path, uri_scheme
+from sardonyx.system.storage import Folder, hadoop
+from sardonyx.system.storage.mirror import copy_dtd
 
 __all__ = ["Population", "build_index", "prepare", "temporary_directory"]
 
@@ -59,9 +62,16 @@ def given_joins(joins: Any) -> JoinSettings:
     return BrokerSettings.from_environment().joins if joins is None else BrokerSettings(joins=joins).joins
 
 
-def local_dtd(dtd: str | os.PathLike[str] | None) -> str | os.PathLike[str] | None:
-    """The argument `dtd`, with a `file:` URI as its path; raises `SettingsError` for any other URI."""
-    return local_path(dtd, "dtd") if isinstance(dtd, str | os.PathLike) and uri_scheme(dtd) else dtd
+def local_dtd(dtd: str | os.PathLike[str] | None, spark: Any = None) -> str | os.PathLike[str] | None:
+    """The argument `dtd`, with a URI as a local path that is valid while it is referenced; raises `SettingsError`."""
+    if not isinstance(dtd, str | os.PathLike) or not uri_scheme(dtd):
+        return dtd
+    if not is_remote(dtd):
+        return local_path(dtd, "dtd")
+    try:
+        return copy_dtd(hadoop.file_system(dtd, "dtd", spark), os.fspath(dtd))
+    except OSError as error:
+        raise SettingsError(f"dtd: {error}") from None
 
 
 @compat.adapter("spark_frames:prepare", "subscriptions directory limits")
@@ -71,23 +81,27 @@ def prepare(
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
     defaults: Defaults | None = None,
+    spark: Any = None,
 ) -> Population:
     """Read subscriptions once, for both `matcher` and `join`.
 
     `subscriptions` is a file or folder of subscriptions, anything that `Broker.register_many` takes, a `Broker`, a
-    DataFrame, a saved index, or a directory of published generations. Unless they are saved already, they go into a
-    temporary folder, which is removed when the process ends. `dtd` is that of `BrokerSettings`. A finished index keeps
-    its own, and another one beside it raises `SettingsError`, as does a URI other than `file:`. `defaults` is that of
-    `Broker.register_many`.
+    DataFrame, `table:NAME`, a `Store` or its URL, a saved index, or a directory of published generations. Unless they
+    are saved already, they go into a temporary folder, which is removed when the process ends. `dtd` is that of
+    `BrokerSettings`. A finished index keeps its own, and another one beside it raises `SettingsError`. `defaults` is
+    that of `Broker.register_many`. Paths may be URIs of any file system of `spark`, by default the active session.
 
     Raises `SubscriptionFileError`, `IndexFormatError` or `GenerationError`. Single subscriptions that cannot be
     registered are in `Population.refused`.
     """
-    limits, dtd = given_limits(limits), local_dtd(dtd)
-    if isinstance(subscriptions, str | os.PathLike):
+    limits, dtd = given_limits(limits), local_dtd(dtd, spark)
+    if is_external(subscriptions):
+        source = open_source(subscriptions, spark)
+        subscriptions = current(source) if isinstance(source, Folder) else source
+    elif isinstance(subscriptions, str | os.PathLike):
         subscriptions = local_path(subscriptions, "subscriptions")
     built = _built(subscriptions)
-    if dtd is not None and (built is not None or isinstance(subscriptions, _core.Index | Broker)):
+    if dtd is not None and (built is not None or _is_index(subscriptions)):
         raise SettingsError("dtd: the subscriptions are an index already; give the DTD when the index is made")
     if built is not None:
         return built
@@ -95,6 +109,12 @@ def prepare(
     for warning in left_out:
         warnings.warn(warning, stacklevel=compat.caller_level())
     return Population(publish_generation(index, temporary_directory()), refused, left_out)
+
+
+def _is_index(subscriptions: Any) -> bool:
+    if isinstance(subscriptions, FileSource):
+        return subscriptions.is_index()
+    return isinstance(subscriptions, _core.Index | Broker)
 
 
 def _built(subscriptions: Any) -> Population | None:
@@ -125,11 +145,12 @@ def build_index(
     if isinstance(subscriptions, str | Path):
         broker, report = open_broker(subscriptions, settings, defaults=defaults)
         return broker, report.refused, report.warnings
-    if hasattr(subscriptions, "sparkSession"):  # a DataFrame, classic or of Spark Connect
-        subscriptions = to_arrow(subscriptions)
-    broker = Broker(settings)
-    report = broker.register_many(subscriptions, defaults=defaults)
-    return broker, report.refused, report.warnings
+    if isinstance(subscriptions, Source):
+        subscriptions.poll()
+        built = subscriptions.build(settings, defaults)
+    else:
+        built = registered(None, subscriptions, settings, defaults)
+    return built.broker, built.refused, built.warnings
 
 
 def _open_saved(path: Path) -> Generation:

@@ -6,6 +6,7 @@ through the driver, and a file is read as a stream whose batches are bounded in 
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -14,17 +15,20 @@ from urllib.parse import urlsplit
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from py4j.protocol import Py4JError
 from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, LongType, StringType, StructField, StructType
 
-from sardonyx.errors import DocumentError, LimitError
-from sardonyx.inputs.documents import FileReader, Item, too_large
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
 from sardonyx.spark.column.population import local_dtd
-from sardonyx.spark.inputs.growing import wait_for_writer
+from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
 from sardonyx.spark.schemas import REASON, arrow_type
+from sardonyx.spark.versions import is_connect
+from sardonyx.system.growing import wait_for_writer
 
 __all__ = ["SplitTask", "document_rows", "record_rows"]
 
@@ -32,6 +36,7 @@ BATCH_BYTES = 4 * 1024 * 1024
 """Bytes of records that a worker gathers before it hands them on."""
 _ROW_BYTES = 256
 """What a row weighs beside its payload."""
+_LOG = logging.getLogger("sardonyx")
 
 
 def record_rows(
@@ -41,12 +46,16 @@ def record_rows(
     path: str = "path",
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
+    options: Mapping[str, str] | None = None,
 ) -> DataFrame:
     """Unpack files and cut them into a row for each record element, in a batch or a stream.
 
-    `files` has the column `path` with local or mounted files, as Spark's format `binaryFile` gives it. (Leave out its
+    `files` has the column `path` with paths or URIs, as Spark's format `binaryFile` gives it. (Leave out its
     `content`; then Spark does not read it.) `record` and `dtd` are those of `sardonyx.read_documents`; with `record`
     None, each file or member of an archive is one row. Raises `SettingsError` if one of them is wrong.
+
+    Executors read a URI through Hadoop, with the session's configuration and `options`: those of the reader, if they
+    hold credentials. On Spark Connect, files must be local or mounted.
 
     The rows have the columns of their file, and `record` (the number in the file or member, from 0), `payload` (binary)
     and `error`. The `path` of a member ends with `!/` and its path in the archive. A record that cannot be cut out has
@@ -55,18 +64,26 @@ def record_rows(
         files = spark.read.format("binaryFile").load("dumps").select("path")
         record_rows(files, "article").select("path", "record", "payload")
     """
-    return document_rows(files, FileReader.of(record, local_dtd(dtd), limits), path)
+    spark, chunks = files.sparkSession, None
+    reader = FileReader.of(record, local_dtd(dtd, spark), limits)
+    if not is_connect(spark):
+        try:
+            chunks = chunk_rows(files, path, options or {})
+        except Py4JError as error:  # platforms may restrict calls to the JVM
+            _LOG.warning("record_rows can read only local or mounted files in this session: %s", error)
+    return document_rows(files, reader, path, chunks)
 
 
-def document_rows(files: DataFrame, reader: FileReader, path: str = "path", **options: Any) -> DataFrame:
-    """`record_rows` with the options of `SplitTask`."""
-    task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, **options)
-    kept = (field for field in files.schema.fields if field.name != task.content)
+def document_rows(
+    files: DataFrame, reader: FileReader, path: str = "path", chunks: DataFrame | None = None, **options: Any
+) -> DataFrame:
+    """`record_rows` with the options of `SplitTask`. Remote files need `chunks`, their `chunk_rows`."""
+    task = SplitTask(reader.record, path, reader.limits.model_dump(), reader.entities, chunks is not None, **options)
     # Spark compares nullability, and the task's columns are all nullable, also those of literals.
-    fields = [StructField(field.name, field.dataType, True, field.metadata) for field in kept]
+    fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
     fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
     fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
-    return files.mapInArrow(task, StructType(fields))
+    return (files if chunks is None else chunks).mapInArrow(task, StructType(fields))
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,36 +94,37 @@ class SplitTask:
     path: str
     limits: Mapping[str, Any]
     entities: Entities | None = None
-    content: str | None = None
-    """The column with the bytes of files that Spark has read, null where one is too large. It is dropped."""
+    is_chunked: bool = False
+    """Whether the input is that of `chunk_rows`."""
     suffix: str | None = None
     """A column to add for `Item.suffix`; `path` then stays as it is."""
     waits: bool = True
-    """Whether to wait for files that are still being written."""
+    """Whether to wait for local files that are still being written."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
         reader = FileReader(self.record, self.entities, Limits(**self.limits))
-        for files in batches:
-            rows, items, size = [], [], 0
-            for row, path in enumerate(files[self.path].to_pylist()):
-                for item in self._items(reader, files, row, path):
-                    rows.append(row)
-                    items.append(item)
-                    size += _ROW_BYTES + (len(item.payload) if isinstance(item.payload, bytes) else 0)
-                    if size >= BATCH_BYTES:
-                        yield self._batch(files, rows, items)
-                        rows, items, size = [], [], 0
-            if items:
-                yield self._batch(files, rows, items)
+        listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
+        rows: list[int] = []
+        items: list[Item] = []
+        files, size = None, 0
+        for file in reassembled(batches) if self.is_chunked else listed:
+            for item in self._items(reader, file):
+                if items and (size >= BATCH_BYTES or file.files is not files):
+                    yield self._batch(files, rows, items)
+                    rows, items, size = [], [], 0
+                files = file.files
+                rows.append(file.row)
+                items.append(item)
+                size += _ROW_BYTES + (len(item.payload) if isinstance(item.payload, bytes) else 0)
+        if items:
+            yield self._batch(files, rows, items)
 
-    def _items(self, reader: FileReader, files: pa.RecordBatch, row: int, path: str) -> Iterable[Item]:
-        if self.content is None:
-            return self._local_items(reader, path)
-        content = files[self.content][row].as_py()
-        if content is None:
-            return [reader.failure(LimitError(too_large(reader.limits.document_bytes)))]
-        return reader.items(content, path)
+    def _items(self, reader: FileReader, file: ListedFile) -> Iterable[Item]:
+        path = file.files[self.path][file.row].as_py()
+        if file.error is not None:
+            return [reader.failure(unreadable(file.error))]
+        return self._local_items(reader, path) if file.content is None else reader.items(file.content, path)
 
     def _local_items(self, reader: FileReader, path: str) -> Iterator[Item]:
         try:
@@ -124,7 +142,7 @@ class SplitTask:
 
     def _batch(self, files: pa.RecordBatch, rows: list[int], items: list[Item]) -> pa.RecordBatch:
         indices = pa.array(rows)
-        columns = {name: files[name].take(indices) for name in files.schema.names if name != self.content}
+        columns = {name: files[name].take(indices) for name in files.schema.names}
         members, records, payloads = zip(*items, strict=True)
         columns["record"] = pa.array(records, pa.int64())
         columns["payload"] = pa.array([each if isinstance(each, bytes) else None for each in payloads], pa.binary())
@@ -142,7 +160,7 @@ class SplitTask:
 def _local(path: str) -> str:
     parts = urlsplit(path)
     if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):
-        raise ValueError(f"{path}: records are split from local or mounted files only")
+        raise ValueError(f"{path}: this session reads local or mounted files only; other URIs need classic Spark")
     return path.removeprefix("file:")
 
 

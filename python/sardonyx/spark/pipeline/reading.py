@@ -16,6 +16,7 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.settings import PipelineSettings
@@ -58,11 +59,6 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
     path = source.path if source.path is None or uri_scheme(source.path) else os.path.abspath(source.path)
     is_files, location = source.format == "binaryFile", path or source.options.get("path")
     is_local = is_files and (location is None or HadoopPath(spark, location, source.options).is_local)
-    if source.record is not None and is_files and not is_local:
-        raise SettingsError(
-            f"source.record splits local or mounted files only, but Spark reads {location} from another file system: "
-            "mount it, and give the mount as a file: URI"
-        )
     reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
     if source.columns is not None:
         reader = reader.schema(source.columns)
@@ -84,11 +80,13 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         "timestamp": sf.expr(source.timestamp or "null"),
     }
     if source.record is not None:
-        found = document_rows(found.select("path", "modificationTime"), _reader(settings), suffix="suffix")
+        found = _unpacked(found.select("path", "modificationTime"), settings, is_local)
         columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
     elif is_files and source.payload == "content":
-        documents = _unpacked(found, columns, _reader(settings), is_local)
+        about = {name: column for name, column in columns.items() if name != "payload"}
+        found = _unpacked(_select(found, **about, path=sf.col("path")), settings, is_local)
+        documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
     else:
         documents = _select(found, **columns)
     if source.profile is not None:
@@ -96,25 +94,13 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
     return _in_session_zone(documents) if source.timestamp else documents
 
 
-def _reader(settings: PipelineSettings) -> FileReader:
-    return FileReader.of(settings.source.record, local_dtd(settings.dtd), settings.limits)
-
-
-def _unpacked(files: DataFrame, columns: dict[str, Column], reader: FileReader, is_local: bool) -> DataFrame:
-    """Files, or their members, as documents. Workers stream local files; Spark reads all others whole."""
-    about = {name: column for name, column in columns.items() if name != "payload"} | {"path": sf.col("path")}
-    if is_local:
-        files = _select(files, **about)
-    elif files.isStreaming:  # the union below would be a second source in the checkpoint
-        files = _select(files, **about, content=sf.col("content"))
-    else:  # a file above the limit could exhaust an executor's memory
-        fits = sf.col("length") <= reader.limits.document_bytes
-        small = _select(files.where(fits), **about, content=sf.col("content"))
-        files = small.union(_select(files.where(~fits), **about, content=sf.lit(None)))
-    rows = document_rows(
-        files, reader, content=None if is_local else "content", suffix="suffix", waits=files.isStreaming
-    )
-    return rows.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
+def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool) -> DataFrame:
+    """A row for each file, member or record. Files are streamed, so their size does not matter."""
+    source = settings.source
+    reader = FileReader.of(source.record, local_dtd(settings.dtd, files.sparkSession), settings.limits)
+    chunks = None if is_local else chunk_rows(files, "path", source.options)
+    waits = files.isStreaming or source.record is not None
+    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=waits)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:

@@ -21,7 +21,6 @@ from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx import compat
-from sardonyx.generations import is_published
 from sardonyx.inputs.entities import Entities
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
@@ -33,9 +32,9 @@ from sardonyx.spark.pipeline.writing import open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.each_batch import EachBatch
-from sardonyx.subscriptions import is_index
+from sardonyx.spark.subscriptions import FileSource, open_source
 from sardonyx.subscriptions.tabular import Defaults
-from sardonyx.system.locations import local_path
+from sardonyx.system.storage import Folder
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
 
@@ -93,14 +92,11 @@ def run_pipeline(
     open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
     it again, and it continues where it was.
 
-    Raises `SettingsError` for a URI where a local path is needed and for a stream's sink with another run's results,
+    Raises `SettingsError` for a URI that Spark cannot open and for a stream's sink with another run's results,
     `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
     such as its `AnalysisException` if the sink of a single run exists.
     """
-    # Refuse URIs and unknown profiles before the JVM starts.
-    local_path(settings.subscriptions, "subscriptions")
-    local_dtd(settings.dtd)
-    _defaults(settings)
+    _defaults(settings)  # refuses an unknown profile before the JVM starts
     session = spark or local_session(settings.cores, settings=settings.spark)
     run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
 
@@ -115,11 +111,13 @@ def run_documents(
         _run_stream(documents, settings, settings.checkpoint, on_batch, hooks)
 
 
-def _index_dtd(settings: PipelineSettings) -> str | os.PathLike[str] | None:
+def _index_dtd(settings: PipelineSettings, spark: SparkSession) -> str | os.PathLike[str] | None:
     """The DTD to build the index with. Beside a finished index, one with entities serves for these alone."""
-    path, dtd = local_path(settings.subscriptions, "subscriptions"), local_dtd(settings.dtd)
-    is_finished = is_published(path) or (settings.checkpoint is None and is_index(path))
-    return None if dtd is not None and is_finished and Entities.read(dtd).texts else dtd
+    if (dtd := local_dtd(settings.dtd, spark)) is None:
+        return None
+    source = open_source(settings.subscriptions, spark)
+    is_saved = settings.checkpoint is None and isinstance(source, FileSource) and source.is_index()
+    return None if (is_saved or isinstance(source, Folder)) and Entities.read(dtd).texts else dtd
 
 
 def _defaults(settings: PipelineSettings) -> Defaults | None:
@@ -133,9 +131,8 @@ def _run_once(
     spark = documents.sparkSession
     started, counts = time.monotonic(), Observation()
     sink = open_sink(spark, settings, None)
-    population = prepare(
-        settings.subscriptions, limits=settings.limits, dtd=_index_dtd(settings), defaults=_defaults(settings)
-    )
+    dtd, defaults = _index_dtd(settings, spark), _defaults(settings)
+    population = prepare(settings.subscriptions, limits=settings.limits, dtd=dtd, defaults=defaults, spark=spark)
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
@@ -216,10 +213,14 @@ def _run_stream(
             hooks.batch(each, batch, batch_id)
 
     columns = ("payload", "document_id", "stream", "timestamp")
-    options = (settings.joins, settings.limits, _index_dtd(settings), settings.allow_state_loss, _defaults(settings))
-    each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, settings.notification_ids)
+    spark = documents.sparkSession
+    dtd = _index_dtd(settings, spark)
+    options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
+    each = _PipelineBatch(
+        settings.subscriptions, checkpoint, handle, columns, *options, settings.notification_ids, spark
+    )
     each.checkpoint.check_start()
-    sink = open_sink(documents.sparkSession, settings, each.checkpoint)
+    sink = open_sink(spark, settings, each.checkpoint)
     writer = documents.writeStream.foreachBatch(match)
     writer = writer.option("checkpointLocation", each.checkpoint.logs.folder.uri)
     trigger: dict[str, Any] = {"availableNow": True}

@@ -138,14 +138,14 @@ class PipelineSettings(Settings, frozen=True):
 
     source: SourceSettings = Field(description="The documents.")
     subscriptions: str = Field(
-        description="A file or folder of subscriptions, a saved index, or a directory of published generations. A "
-        "stream takes up what changes there with its next micro-batch."
+        description="The path or URI of a file or folder of subscriptions, a saved index, or published generations; "
+        "`table:NAME`; or the URL of a store. A stream takes up changes with its next micro-batch.",
+        repr=False,  # a URL may hold a password
     )
     sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
     checkpoint: str | None = Field(
         default=None,
-        description="Folder of the stream's progress, on a local or mounted file system. None: run once over what is "
-        "there.",
+        description="Folder of the stream's progress: a local path or a URI. None: run once over what is there.",
     )
     trigger: Annotated[
         Literal["available_now"] | float, PlainValidator(_trigger, json_schema_input_type=str | float)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Mapping
+from typing import Any
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx.generations import clean, pin, unpin
 from sardonyx.notification_ids import IdRule, chosen_rule
@@ -30,7 +31,7 @@ Write = Callable[[DataFrame, int], None]
 
 
 def match_each_batch(
-    subscriptions: str | os.PathLike[str],
+    subscriptions: Any,
     checkpoint: str | os.PathLike[str],
     write: Write,
     *,
@@ -47,10 +48,13 @@ def match_each_batch(
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
-    `subscriptions` is a file or folder that is read again whenever it has changed, a saved index, or a directory of
-    published generations. `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the
-    generation is noted in `checkpoint`, a local or mounted folder, so a batch that Spark repeats after a crash has the
-    same answers. Let `write` replace or skip what it wrote for the same `batch_id`; then everything is there once.
+    `subscriptions` is polled before each batch. It is a file or folder, a saved index, a directory of published
+    generations, `table:NAME`, a `Store` or its URL, or a function that returns `(version, DataFrame)`. Paths, also
+    `checkpoint` and `dtd`, may be URIs of any file system of the active session.
+
+    `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the generation is pinned in
+    the folder `checkpoint`, so a batch that Spark repeats after a crash has the same answers. Let `write` replace or
+    skip what it wrote for the same `batch_id`; then everything is there once.
 
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. What joins remember of the stream is kept
     below `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. The other parameters are those of
@@ -94,7 +98,7 @@ class EachBatch:
 
     def __init__(
         self,
-        subscriptions: str | os.PathLike[str],
+        subscriptions: Any,
         checkpoint: str | os.PathLike[str],
         handle: Callable[[DataFrame, DataFrame | None, int], None],
         columns: tuple[str | Column | None, ...],
@@ -104,16 +108,19 @@ class EachBatch:
         allow_state_loss: bool = False,
         defaults: Defaults | None = None,
         notification_ids: IdRule | None = None,
+        spark: SparkSession | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
         `columns` are payload, document id, stream and timestamp. Without `joins` these are left out, which is logged.
         """
-        self.checkpoint = Checkpoint(checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss)
+        self.checkpoint = Checkpoint(
+            checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss, spark=spark
+        )
         """Where pins and join state are kept."""
         self._home = self.checkpoint.folder
         self._followed = FollowedSubscriptions(
-            os.fspath(subscriptions), self._home / "sardonyx-index", limits, dtd, defaults
+            subscriptions, self._home / "sardonyx-index", limits, dtd, defaults, spark
         )
         self._handle = handle
         self._columns = columns

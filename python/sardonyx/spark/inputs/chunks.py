@@ -1,0 +1,141 @@
+"""Streaming remote files to Python workers, which cannot call Hadoop themselves.
+
+The executor's JVM opens each file (`FileChunks.java`) and emits it as consecutive rows, which the worker of the same
+task reads as a file again. The first row of a file has its columns in the struct `file`, and either `error` or the
+first `chunk`; for a local file it has neither. Later rows have only `chunk`.
+"""
+
+from __future__ import annotations
+
+import io
+import zipfile
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from importlib import resources
+from itertools import groupby, pairwise
+from pathlib import Path
+from threading import Lock
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as sf
+from pyspark.sql.types import StructField, StructType
+
+from sardonyx.system.storage.copies import TemporaryPath
+from sardonyx.system.storage.hadoop import configuration
+
+__all__ = ["ListedFile", "chunk_rows", "reassembled"]
+
+_REMOTE = r"^(?!(?i)file:)[A-Za-z][A-Za-z0-9+.-]+:/"
+_COMPILING = Lock()
+
+
+class ListedFile(NamedTuple):
+    """A file in a worker."""
+
+    files: pa.RecordBatch
+    row: int
+    """Its row in `files`."""
+    content: io.BufferedReader | None = None
+    """Of a remote file; valid until the next file."""
+    error: str | None = None
+    """Why a remote file cannot be opened."""
+
+
+def chunk_rows(files: DataFrame, path: str, options: Mapping[str, str]) -> DataFrame:
+    """The files in the column `path` as chunks; `options` are Hadoop settings. Needs classic Spark; thread-safe."""
+    spark = files.sparkSession
+    jvm: Any = spark._jvm
+    with _COMPILING:
+        function = _compiled(spark.sparkContext)[0].newInstance()
+    settings = jvm.org.apache.spark.util.SerializableConfiguration(configuration(spark, options))
+    function.configure(spark.sparkContext._jsc.broadcast(settings))
+    uri = sf.col("file")[path]
+    given = files.select(sf.struct("*").alias("file")).select("file", sf.when(uri.rlike(_REMOTE), uri).alias("uri"))
+    # Nested types keep their nullability, which Spark compares with that of the worker's output.
+    file = StructType([StructField(field.name, field.dataType) for field in files.schema.fields])
+    schema = StructType().add("file", file).add("error", "string").add("chunk", "binary")
+    encoder = jvm.org.apache.spark.sql.Encoders.row(spark._jsparkSession.parseDataType(schema.json()))
+    return DataFrame(given._jdf.mapPartitions(function, encoder), spark)
+
+
+@cache
+def _compiled(context: Any) -> tuple[Any, TemporaryPath]:
+    """The JVM's class `FileChunks`, and the jar from which the executors of a `SparkContext` load it."""
+    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
+    compiler.cook((resources.files(__package__) / "FileChunks.java").read_text(encoding="utf-8"))
+    jar = TemporaryPath.named("sardonyx-file-chunks.jar")
+    with zipfile.ZipFile(jar, "w") as archive:
+        for name, code in compiler.getBytecodes().items():
+            archive.writestr(zipfile.ZipInfo(f"{name.replace('.', '/')}.class"), bytes(code))
+    context._jsc.addJar(Path(jar).as_uri())
+    return compiler.getClassLoader().loadClass("sardonyx.FileChunks"), jar
+
+
+def reassembled(batches: Iterable[pa.RecordBatch]) -> Iterator[ListedFile]:
+    """The files of a task's `chunk_rows`, in order."""
+    for _, runs in groupby(_runs(batches), key=lambda run: run.number):
+        first = next(runs)
+        assert first.file is not None
+        content = io.BufferedReader(_Content(first.chunks, runs)) if first.chunks[0].is_valid else None  # noqa: B031
+        yield first.file._replace(content=content)
+        if content is not None:
+            content.raw.check()
+
+
+class _Run(NamedTuple):
+    """The rows of one file within one batch."""
+
+    number: int
+    file: ListedFile | None
+    chunks: pa.Array
+
+
+def _runs(batches: Iterable[pa.RecordBatch]) -> Iterator[_Run]:
+    number = 0
+    for batch in batches:
+        starts = pc.indices_nonzero(batch["file"].is_valid())
+        files, errors = pa.RecordBatch.from_struct_array(batch["file"].take(starts)), batch["error"].take(starts)
+        bounds, chunks = [*starts.to_pylist(), batch.num_rows], batch["chunk"]
+        if bounds[0]:
+            yield _Run(number, None, chunks[: bounds[0]])
+        for row, (start, end) in enumerate(pairwise(bounds)):
+            number += 1
+            yield _Run(number, ListedFile(files, row, error=errors[row].as_py()), chunks[start:end])
+
+
+class _Content(io.RawIOBase):
+    """The chunks of one file."""
+
+    def __init__(self, first: pa.Array, rest: Iterator[_Run]) -> None:
+        self._unread, self._rest = _concatenated(first), rest
+        self._failure: Exception | None = None
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, target: Any) -> int:
+        try:
+            while not self._unread and (run := next(self._rest, None)) is not None:
+                self._unread = _concatenated(run.chunks)
+        except Exception as error:
+            self._failure = error
+            raise
+        size = min(len(target), len(self._unread))
+        target[:size], self._unread = self._unread[:size], self._unread[size:]
+        return size
+
+    def check(self) -> None:
+        """Raise a failure of the task's input again, since a decompressor takes it for corrupt data."""
+        if self._failure is not None:
+            raise self._failure
+
+
+def _concatenated(chunks: pa.Array) -> memoryview:
+    """The values of a binary array, without copying them."""
+    _, offsets, data = chunks.buffers()
+    width = pa.int64() if pa.types.is_large_binary(chunks.type) else pa.int32()
+    bounds = pa.Array.from_buffers(width, len(chunks) + 1, [None, offsets], offset=chunks.offset)
+    return memoryview(data or b"").cast("B")[bounds[0].as_py() : bounds[-1].as_py()]

@@ -1,0 +1,58 @@
+"""Where a Spark job's subscriptions come from: files on any file system, tables, functions and stores."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from typing import Any
+
+from sardonyx.errors import SettingsError
+from sardonyx.generations import is_published
+from sardonyx.spark.subscriptions.files import FileSource
+from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.spark.subscriptions.tables import FunctionSource, TableSource
+from sardonyx.system.locations import is_remote
+from sardonyx.system.storage import Folder, open_folder
+
+__all__ = ["Built", "FileSource", "Source", "is_external", "open_source"]
+
+_STORE_URL = re.compile(r"(?:postgresql|sqlite)(?:\+\w+)?://")
+_TABLE = "table:"
+
+
+def is_external(given: Any) -> bool:
+    """Whether subscriptions are behind a URI, in a table or store, or come from a function."""
+    return is_remote(given) or _is_table(given) or _is_store(given) or callable(given)
+
+
+def open_source(given: Any, spark: Any = None) -> Source | Folder:
+    """The source that a user named, or the folder if that holds published generations.
+
+    `spark` is by default the active session. Raises `SettingsError`, `MissingExtraError` and `OSError`.
+    """
+    if _is_store(given):
+        from sardonyx.spark.subscriptions.stores import StoreSource  # needs an extra
+
+        return StoreSource(given)
+    if _is_table(given):
+        return TableSource(given.removeprefix(_TABLE), spark)
+    if callable(given):
+        return FunctionSource(given)
+    if not isinstance(given, str | os.PathLike):
+        raise SettingsError(
+            f"subscriptions: a stream cannot follow a {type(given).__name__}; give a path, a URI, 'table:NAME', "
+            "a store, or a function that returns a version and the subscriptions"
+        )
+    folder = open_folder(given, "subscriptions", spark)
+    return folder if is_published(folder) else FileSource(given, spark)
+
+
+def _is_table(given: Any) -> bool:
+    return isinstance(given, str) and given.startswith(_TABLE) and not os.path.exists(given)
+
+
+def _is_store(given: Any) -> bool:
+    if isinstance(given, str):
+        return _STORE_URL.match(given) is not None
+    return "sardonyx.store" in sys.modules and isinstance(given, sys.modules["sardonyx.store"].Store)

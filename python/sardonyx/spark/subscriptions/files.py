@@ -1,0 +1,93 @@
+"""Subscriptions in a file, a folder or a saved index. Remote ones are read from a local mirror."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sardonyx.broker import load_index, open_broker
+from sardonyx.errors import SardonyxError, SubscriptionFileError
+from sardonyx.inputs.element_graph import read_schema
+from sardonyx.settings import BrokerSettings
+from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.sources import files_of
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.growing import settled, wait_for_writer
+from sardonyx.system.locations import is_remote, local_path, redacted
+from sardonyx.system.storage import hadoop
+from sardonyx.system.storage.mirror import Mirror
+
+__all__ = ["FileSource"]
+
+
+class FileSource(Source):
+    """Its version is the sizes and modification times of its files."""
+
+    def __init__(self, location: str | os.PathLike[str], spark: Any = None) -> None:
+        self._mirror: Mirror | None = None
+        if is_remote(location):
+            self._mirror = Mirror(hadoop.file_system(location, "subscriptions", spark), os.fspath(location))
+            self._path, self.name = Path(self._mirror.path), redacted(os.fspath(location)).removesuffix("/")
+        else:
+            self._path = local_path(location, "subscriptions")
+            self.name = str(self._path)
+        self._version: object = None
+
+    def is_index(self) -> bool:
+        """Whether it is a saved index."""
+        if self._mirror is not None:
+            self.poll()
+        return is_index(self._path)
+
+    def poll(self) -> object:
+        if self._mirror is None:
+            statuses = {file: wait_for_writer(str(file)) for file in files_of(self._path)[0]}
+            self._version = [(file, each.st_ino, each.st_size, each.st_mtime_ns) for file, each in statuses.items()]
+            return self._version
+        try:
+            listing = settled(self._mirror.listing, lambda found: max(e.modified_ms for e in found.values()) / 1000)
+            self._mirror.update(listing)
+        except OSError as error:
+            raise SubscriptionFileError(str(error)) from None
+        self._version = listing
+        return listing
+
+    def digest(self, settings: BrokerSettings, defaults: Defaults | None) -> str:
+        digest = hashlib.sha256(repr(settings.limits).encode())
+        if defaults is not None:
+            digest.update(repr(defaults).encode())
+        if settings.dtd is not None:
+            digest.update(repr(read_schema(settings.dtd)).encode())
+        for file in files_of(self._path)[0]:
+            digest.update(os.fsencode(file.relative_to(self._path.parent)) + b"\0")
+            with open(file, "rb") as content:
+                digest.update(hashlib.file_digest(content, "sha256").digest())
+        return digest.hexdigest()
+
+    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+        try:
+            built = self._read(settings, defaults)
+        except SardonyxError as error:
+            error.message = self._located(error.message)
+            raise
+        if self.poll() != built.version:
+            raise SubscriptionFileError(f"{self.name} changed while it was read")
+        return built
+
+    def _read(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+        if is_index(self._path):
+            return Built(self._version, load_index(self._path, settings))
+        broker, report = open_broker(self._path, settings, defaults=defaults)
+        refused = tuple(
+            replace(each, message=self._located(each.message), source=each.source and self._located(each.source))
+            for each in report.refused
+        )
+        return Built(self._version, broker, refused, tuple(map(self._located, report.warnings)))
+
+    def _located(self, message: str) -> str:
+        """Name the original instead of its mirror."""
+        return message.replace(str(self._path), self.name)

@@ -1,0 +1,49 @@
+"""Subscriptions in a Sardonyx store, of which only the changes are read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from sardonyx.settings import BrokerSettings
+from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.store import SavedIndex, Store
+from sardonyx.store.following import StoreReader
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.storage.copies import TemporaryPath
+
+__all__ = ["StoreSource"]
+
+
+class StoreSource(Source):
+    """Its version is the store's identity and version."""
+
+    def __init__(self, given: Store | str) -> None:
+        self._reader = StoreReader(given)
+        self.name = self._reader.name
+        self._identity: str | None = None
+        self._index: SavedIndex | None = None
+        self._has_areas = False
+
+    def poll(self) -> object:
+        with self._reader.opened() as store:
+            identity, version = store.identity, store.version
+        if self._index is not None and (identity != self._identity or version < self._index.version):
+            self._index = None  # the store was replaced, or restored from a backup
+        self._identity = identity
+        return identity, version
+
+    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:  # noqa: ARG002  applied when stored
+        with self._reader.opened() as store:
+            if self._index is None:
+                self._index = SavedIndex(store, TemporaryPath.named("unsaved"), settings, on_areas=self._note_areas)
+            else:
+                self._index.refresh()
+        index = self._index
+        latest = {letter.subscription_id: letter for letter in index.refused}
+        index.refused = [letter for name, letter in latest.items() if name not in index.broker]
+        warning = f"{self.name} has subscriptions with an area, which Spark ignores: they match by their query alone"
+        warnings = (warning,) if self._has_areas else ()
+        return Built((self._identity, index.version), index.broker, tuple(index.refused), warnings)
+
+    def _note_areas(self, areas: Mapping[str, str | None]) -> None:
+        self._has_areas |= any(areas.values())

@@ -1,0 +1,88 @@
+"""Subscriptions in a table of Spark's catalog, or from a function."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
+from sardonyx.settings import BrokerSettings
+from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.spark.versions import to_arrow
+from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.storage.hadoop import classic_session
+
+__all__ = ["FunctionSource", "TableSource", "registered"]
+
+_HASH = "sardonyx_row_hash"
+
+
+def registered(version: object, subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+    """Index a DataFrame, classic or of Spark Connect, or anything that `Broker.register_many` takes."""
+    broker = Broker(settings)
+    rows = to_arrow(subscriptions) if hasattr(subscriptions, "sparkSession") else subscriptions
+    report = broker.register_many(rows, defaults=defaults)
+    return Built(version, broker, report.refused, report.warnings)
+
+
+class FunctionSource(Source):
+    """A function that returns a version and the subscriptions, which are read only if the version is new."""
+
+    def __init__(self, function: Callable[[], Any]) -> None:
+        self._function = function
+        self._last: tuple[object, Any] = (None, ())
+        self.name = f"the function {getattr(function, '__name__', type(function).__name__)}"
+
+    def poll(self) -> object:
+        with _reading(self.name):
+            found = self._function()
+        if not isinstance(found, tuple) or len(found) != 2:
+            raise SettingsError(f"{self.name} must return (version, subscriptions), not a {type(found).__name__}")
+        self._last = found
+        return found[0]
+
+    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+        with _reading(self.name):
+            return registered(*self._last, settings, defaults)
+
+
+class TableSource(Source):
+    """A table or view of any format. Its version is the sum of its rows' hashes, which the executors compute."""
+
+    def __init__(self, table: str, spark: SparkSession | None = None) -> None:
+        self._table = table
+        # A micro-batch's own session is a copy, which does not see a temporary view being replaced.
+        self._spark = classic_session(spark)
+        self.name = f"the table {table}"
+
+    def poll(self) -> object:
+        with _reading(self.name):
+            return int(self._rows().agg(sf.sum(sf.col(_HASH).cast("decimal(38)"))).collect()[0][0] or 0)
+
+    def build(self, settings: BrokerSettings, defaults: Defaults | None) -> Built:
+        with _reading(self.name):
+            # Sorted, so that the same rows give the same index, however Spark scans them.
+            rows = to_arrow(self._rows()).sort_by(_HASH)
+            return registered(sum(rows[_HASH].to_pylist()), rows.drop_columns(_HASH), settings, defaults)
+
+    def _rows(self) -> DataFrame:
+        spark: SparkSession = self._spark or SparkSession.active()
+        spark.catalog.refreshTable(self._table)  # Spark caches the list of a table's files
+        return spark.table(self._table).withColumn(_HASH, sf.xxhash64(sf.to_json(sf.struct("*"))))
+
+
+@contextmanager
+def _reading(name: str) -> Iterator[None]:
+    """Users' code and Spark's connectors may raise anything."""
+    try:
+        yield
+    except SardonyxError:
+        raise
+    except Exception as error:
+        reason = " ".join(str(error).splitlines()[:2])
+        raise SubscriptionFileError(f"{name}: {type(error).__name__}: {reason}") from error

@@ -1,0 +1,58 @@
+"""Access to somebody else's store, for a process that only follows its subscriptions."""
+
+from __future__ import annotations
+
+import os
+import weakref
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError, SubscriptionFileError
+from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.schema import has_store
+from sardonyx.store.store import Store
+from sardonyx.system.locations import redacted
+
+__all__ = ["StoreReader"]
+
+
+class StoreReader:
+    """Opens a store on first use, and never creates one. Not thread-safe."""
+
+    def __init__(self, given: Store | str) -> None:
+        """A URL may end with `?schema=NAME`. A given `Store` stays the caller's to close."""
+        self._store = given
+        self.name = f"the store {redacted(given if isinstance(given, str) else str(given.engine.url))}"
+        """For messages; without the password."""
+
+    @contextmanager
+    def opened(self) -> Iterator[Store]:
+        """The store. Raises `SettingsError` if there is none, and database errors as `SubscriptionFileError`."""
+        try:
+            if isinstance(self._store, str):
+                self._store = self._open(self._store)
+                weakref.finalize(self, self._store.close)
+            yield self._store
+        except sa.exc.SQLAlchemyError as error:
+            raise SubscriptionFileError(f"{self.name}: {getattr(error, 'orig', error)}") from None
+
+    def _open(self, given: str) -> Store:
+        missing = SettingsError(f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME")
+
+        def require_store(catalog: Catalog) -> None:
+            if not has_store(catalog):
+                raise missing
+
+        try:
+            url = sa.make_url(given)
+        except (sa.exc.ArgumentError, ValueError):
+            url = None
+        if url is None or "@" in (url.host or ""):  # the driver would report a part of the password as the host
+            raise SettingsError(f"{self.name} has no valid URL; percent-encode special characters of its password")
+        if url.get_backend_name() == "sqlite" and not os.path.isfile(url.database or ""):
+            raise missing
+        schema = next(iter(url.normalized_query.get("schema", ())), None)
+        address = url.difference_update_query(["schema"]).render_as_string(hide_password=False)
+        return Store(address, schema=schema, precheck=require_store)
