@@ -68,7 +68,7 @@ def documents(count: int) -> list[Document]:
     return made
 
 
-def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[bool]) -> None:
+def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[bool], uri: str | None = None) -> None:
     """Route documents at a site on Spark, which dies on purpose: after Kafka's commit (true), or before it.
 
     Every second time a batch takes many transactions, of which it ends the first.
@@ -89,7 +89,7 @@ def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[boo
                 assert document.timestamp is not None
                 sites.publish("a", [document], timestamp=document.timestamp.isoformat())
             program = None if after is None else DEADLY.format(after=after, room=1 if number % 2 else 10**9)
-            process = sites.start("a", "--spark", str(folder / "state"), "--trigger", "0.2", program=program)
+            process = sites.start("a", "--spark", uri or str(folder / "state"), "--trigger", "0.2", program=program)
             if after is not None:
                 deadline = time.monotonic() + 600
                 while process.poll() is None:
@@ -115,6 +115,15 @@ def survives(cluster: tuple[str, kafka.Line], folder: Path, deaths: Sequence[boo
 
 def test_from_kafka_to_notifications(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     survives(cluster, tmp_path, [True, True])
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+def test_a_remote_checkpoint(cluster: tuple[str, kafka.Line], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    mount = f"spark.hadoop.fs.viewfs.mounttable.lake.link./d={tmp_path.as_uri()}"
+    monkeypatch.setenv("PYSPARK_SUBMIT_ARGS", f"--conf {mount} pyspark-shell")
+    survives(cluster, tmp_path, [True], "viewfs://lake/d/state")
+    assert [folder.name for folder in tmp_path.glob("state/sardonyx-query-*")] == ["sardonyx-query-2"]
 
 
 @pytest.mark.soak

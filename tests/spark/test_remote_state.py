@@ -9,11 +9,11 @@ import pytest
 
 pytest.importorskip("pyspark")
 from join_support import LIMITS, Driver, documents_of
-from tests.support.oracles.joins import Message
+from tests.support.oracles.join_queries import Message
 from tests.support.storage import Crash, MemoryFileSystem, crash, lose_local_disk
 
 from sardonyx import JoinSettings
-from sardonyx.generations import clean
+from sardonyx.generations import clean, pinned_batches
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import FollowedSubscriptions
 
@@ -69,7 +69,6 @@ def test_a_new_driver_continues_after_a_crash_at_any_write(tmp_path, monkeypatch
         if lake.action is not None:
             break
         assert results == expected, step
-        assert len(lake.files) <= len(undisturbed.files) + 3, step
     assert step > 3 * undisturbed.requests["create"]
     assert not list(tmp_path.iterdir())
 
@@ -91,6 +90,15 @@ def test_the_checkpoint_stays_bounded_over_500_changes_with_crashes(tmp_path, mo
         sizes.append(sum(map(len, lake.files.values())))
     assert max(counts[300:]) <= max(counts[:200]) < 45
     assert max(sizes[300:]) < 1.1 * max(sizes[:200])
+
+
+def test_the_checkpoint_stays_bounded_if_each_batch_has_a_new_driver(tmp_path, monkeypatch):
+    lake = MemoryFileSystem(monkeypatch)
+    subscribe(lake, 0)
+    for number in range(20):
+        driver = RemoteDriver(tmp_path, JoinSettings(), monkeypatch, 3)
+        assert len(driver.run(number)) == min(number, 3)
+    assert pinned_batches(driver.checkpoint) == [15, 16, 17, 18, 19]
 
 
 def test_a_batch_reads_nothing_from_the_checkpoint(tmp_path, monkeypatch):

@@ -55,6 +55,7 @@ def new_driver(folder: Path, settings: dict, *, killed: bool = False) -> None:
     drop(folder, "pipeline.yaml", json.dumps(settings))
     program = ["-c", KILLED] if killed else ["-m", "sardonyx", "run", "--config"]
     environment = os.environ | {"TMPDIR": str(folder / "tmp"), "AWS_EC2_METADATA_DISABLED": "true"}
+    environment.setdefault("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1")
     command = [sys.executable, *program, str(folder / "pipeline.yaml")]
     done = subprocess.run(command, cwd=folder / "work", env=environment, start_new_session=True, check=False)
     assert done.returncode == (-signal.SIGKILL if killed else 0)
@@ -67,7 +68,7 @@ class Shop:
     def __init__(self, uri: str, put: Callable[[str, bytes], object], spark: dict[str, str]) -> None:
         self._put, self._broker, self._expected = put, Broker(), []
         self.settings = {
-            "source": {"path": f"{uri}/in", "record": "order|ship"},
+            "source": {"path": f"{uri}/in", "record": "order|ship", "timestamp": "timestamp_seconds(0)"},
             "subscriptions": f"{uri}/subscriptions",
             "dtd": f"{uri}/shop.dtd",
             "sink": {"path": f"{uri}/out", "format": "json"},
@@ -85,7 +86,7 @@ class Shop:
     def dump(self, name: str, element: str) -> None:
         records = [f"<{element}><sku>&sku;{number}</sku></{element}>" for number in range(300)]
         self._put(f"in/{name}", gzip.compress(f"<all>{''.join(records)}</all>".encode()))
-        now = datetime.now(UTC)
+        now = datetime.fromtimestamp(0, UTC)
         documents = [Document(f"{name}#{n}", xml.replace("&sku;", "K"), timestamp=now) for n, xml in enumerate(records)]
         self._expected += [(each.notification_id, each.result) for each in self._broker.publish_many(documents)]
 

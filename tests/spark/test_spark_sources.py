@@ -40,7 +40,9 @@ def test_a_running_stream_follows_a_table_that_another_program_writes(spark, tmp
 
     each = match_each_batch("table:followed", tmp_path / "state", write, payload="value", document_id="value")
     writer = spark.readStream.option("maxFilesPerTrigger", 1).text(str(tmp_path / "in")).writeStream
-    writer.foreachBatch(each).trigger(availableNow=True).start(checkpointLocation=f"{tmp_path}/state").awaitTermination()
+    writer.foreachBatch(each).trigger(availableNow=True).start(
+        checkpointLocation=f"{tmp_path}/state"
+    ).awaitTermination()
     assert [names for names, _ in found] == [["a"], ["a"], ["a", "b"], ["a", "b"]]
     assert found[0][1] is found[1][1]
     assert "the table followed cannot be read" in caplog.text

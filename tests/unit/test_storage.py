@@ -54,7 +54,7 @@ def test_all_folders_behave_alike(lake, tmp_path, kind, content):
     assert root.names() == folder.names() == []
 
 
-@pytest.mark.parametrize(("first", "second"), itertools.product(range(6), range(8)))
+@pytest.mark.parametrize(("first", "second"), list(itertools.product(range(6), range(8))))
 @pytest.mark.parametrize("last", [b"third", None])
 def test_two_crashes_in_a_row_leave_the_old_content_or_the_new(lake, first, second, last):
     folder, before = open_folder(URI, "folder", exclusive=True), b"first"

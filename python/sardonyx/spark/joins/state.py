@@ -150,16 +150,17 @@ class DurableJoins:
 
     def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
         """The state before a batch; what is no longer needed is dropped, and what will be is written."""
-        states = self._numbers("state", "bin")
         if self._engine is not None and self._next == batch_id:
-            if batch_id - max(states, default=0) >= SNAPSHOT_BATCHES:
-                self._write_state(batch_id, self._engine)
-            return self._engine
-        if not states:
+            engine = self._engine
+        elif self._numbers("state", "bin"):
+            engine = self._rebuilt(batch_id, generation)
+        else:
             engine = JoinEngine(generation, self._settings, self._limits)
+        # Also after a restart: a scheduled job may never run two batches in one process.
+        states = self._numbers("state", "bin")
+        if not states or batch_id - states[-1] >= SNAPSHOT_BATCHES:
             self._write_state(batch_id, engine)
-            return engine
-        return self._rebuilt(batch_id, generation)
+        return engine
 
     def _rebuilt(self, batch_id: int, generation: Generation) -> JoinEngine:
         start = max((number for number in self._numbers("state", "bin") if number <= batch_id), default=None)
