@@ -13,7 +13,7 @@ from tests.support.storage import Crash, MemoryFileSystem, crash, lose_local_dis
 from sardonyx import Broker
 from sardonyx.errors import GenerationError
 from sardonyx.generations import Generation, clean, current, pin, publish_generation
-from sardonyx.inputs.element_graph import read_schema
+from sardonyx.inputs.entities import Entities
 from sardonyx.system.storage import open_folder
 from sardonyx.system.storage.copies import KEPT_COPIES
 from sardonyx.system.storage.mirror import Mirror, copy_dtd
@@ -152,7 +152,7 @@ def test_a_mirror_fetches_only_what_changed(lake):
 
 
 def test_a_dtd_is_copied_with_its_modules(lake):
-    lake.put(f"{URI}/a.dtd", b"<!ELEMENT a (b)><!ENTITY % unused SYSTEM 'x'><!ENTITY % b PUBLIC 'b' '../m/b.mod'>%b;")
-    lake.put("memory://lake/m/b.mod", b'<!ELEMENT b (c)><!ENTITY % c SYSTEM "c.mod">%c;')
-    lake.put("memory://lake/m/c.mod", b"<!ELEMENT c EMPTY>")
-    assert read_schema(copy_dtd(lake, f"{URI}/a.dtd"))[0] == {"a": ["b"], "b": ["c"], "c": []}
+    lake.put(f"{URI}/a.dtd", b"<!ENTITY % unused SYSTEM 'x'><!ENTITY % b PUBLIC 'b' '../m/b.mod'>%b;")
+    lake.put("memory://lake/m/b.mod", b'<!ENTITY % c SYSTEM "c.mod">%c;')
+    lake.put("memory://lake/m/c.mod", b"<!ENTITY deep 'text'>")
+    assert Entities.read(copy_dtd(lake, f"{URI}/a.dtd")).texts == {"deep": "text"}
