@@ -1,11 +1,15 @@
 """A pipeline with a profile gives the documents and ids of `sardonyx match --profile`."""
 
+import gzip
 import json
 
 import pytest
 from tests.support.formats import alert, atom, edxl
 
+from sardonyx import Limits
+from sardonyx.profiles import Profile
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.inputs.envelopes import unwrapped
 
 PAYLOADS = {"two": edxl(alert("a"), alert("b")), "one": atom(alert("c")), "bare": alert("d"), "cut": edxl()[:-3]}
 
@@ -23,3 +27,10 @@ def test_envelopes_are_unwrapped(spark, tmp_path, is_stream_of_rows):
     run_pipeline(settings, spark=spark)
     found = {row.document_id: row.error is None for row in read_results(spark, out).collect()}
     assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False}
+
+
+def test_compressed_envelopes_in_a_column_are_unwrapped(spark):
+    packed = gzip.compress(PAYLOADS["two"].encode())
+    frame = spark.createDataFrame([("two", packed), ("cut", packed[:-9])], "document_id string, payload binary")
+    found = dict(unwrapped(frame.coalesce(1), Profile.load("cap"), Limits()).collect())
+    assert (list(found), found["cut"]) == (["two#0", "two#1", "cut"], packed[:-9])

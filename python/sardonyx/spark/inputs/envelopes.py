@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
+from sardonyx.spark.column.compressed import unpacked
 
 __all__ = ["unwrapped"]
 
@@ -29,11 +30,11 @@ def _unwrap(
     profile_fields: dict[str, Any], limit_fields: dict[str, Any], batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
-    for batch in batches:
+    for batch, given_payloads in _contents(batches, limit_fields):
         rows, ids, payloads = [], [], []
         unrecognised: list[str] = []
         for row, name in enumerate(batch["document_id"].to_pylist()):
-            given = Document(name or "", batch["payload"][row].as_py())
+            given = Document(name or "", given_payloads[row])
             for each in profile.documents(given, limits=limits, on_warning=unrecognised.append):
                 rows.append(row)
                 ids.append(None if name is None else each.document_id)
@@ -47,3 +48,15 @@ def _unwrap(
             for field in batch.schema
         ]
         yield pa.record_batch(columns, schema=batch.schema)
+
+
+def _contents(batches: Iterable[pa.RecordBatch], limits: dict[str, Any]) -> Iterator[tuple[pa.RecordBatch, list[Any]]]:
+    """Rows with their unpacked payloads. One that cannot be unpacked stays, so that matching reports it."""
+    for batch in batches:
+        start = 0
+        for part, failed in unpacked(batch, limits):
+            rows, payloads = batch.slice(start, part.num_rows), part["payload"].to_pylist()
+            for row in failed:
+                payloads[row] = rows["payload"][row].as_py()
+            yield rows, payloads
+            start += part.num_rows
