@@ -42,6 +42,7 @@ def test_too_old(version: str, place: Path) -> None:
     message = java.problem() or ""
     assert message.startswith(f"{NEEDED}{command} is Java {version}.\n")
     assert "apt install openjdk-17" in message
+    assert java.problem(least=8) is None
 
 
 def test_a_stand_in_for_java_that_does_not_run(place: Path) -> None:

@@ -16,7 +16,7 @@ import json, os, sys
 from pyspark import SparkFiles
 from pyspark.sql import SparkSession, functions as sf
 from sardonyx import Subscription
-from sardonyx.spark import dead_letter_rows, join, matcher, notification_rows
+from sardonyx.spark import dead_letter_rows, join, match_each_batch, matcher, notification_rows
 
 builder = SparkSession.builder
 builder = builder.remote("local[2]") if sys.argv[1] == "connect" else builder.master(sys.argv[1])
@@ -29,7 +29,33 @@ small, large = matcher([("small", "/a < 5")]), matcher([("large", "/a >= 35"), d
 matched = documents.select(
     "*", small("payload", document_id="id").alias("small"), large("payload", document_id="id").alias("large")
 )
+small.register("small")
+if sys.argv[1] == "connect":
+    here = os.getcwd()
+
+    def subscribe(name):
+        with open(f"{here}/rules.jsonl", "w") as file:
+            print(json.dumps({"subscription_id": name, "query": "/a"}), file=file)
+            print(json.dumps({"subscription_id": "follows", "query": follows.query, "language": "xscl"}), file=file)
+
+    def keep(rows, batch_id):
+        with open(f"{here}/streamed", "a") as file:
+            print(batch_id, *(row.subscription_id for row in rows.collect()), file=file)
+
+    def write(matched, batch_id):
+        keep(notification_rows(matched), batch_id)
+        subscribe("second")
+
+    subscribe("first")
+    spark.range(0, 2, 1, 2).selectExpr("id", "'<a>1</a>' AS payload").write.json(f"{here}/in")
+    each = match_each_batch(
+        f"{here}/rules.jsonl", f"{here}/state", write, payload="payload", document_id="id", write_joined=keep
+    )
+    stream = spark.readStream.option("maxFilesPerTrigger", 1).json(f"{here}/in", "id long, payload string")
+    writer = stream.writeStream.foreachBatch(each).option("checkpointLocation", f"{here}/state")
+    writer.trigger(availableNow=True).start().awaitTermination()
 print(json.dumps({
+    "sql": spark.sql("SELECT small('<a>1</a>', 1).notifications.subscription_id").first()[0],
     "small": [row.id for row in notification_rows(matched, "small").orderBy("id").collect()],
     "large": [[row.id, row.result] for row in notification_rows(matched, "large").orderBy("id", "result").collect()],
     "joined": join(documents.selectExpr("id", "replace(payload, '3', '2') AS payload"), [follows],
@@ -62,6 +88,9 @@ def test_the_index_travels_with_the_session(tmp_path, master):
     texts = [str(number).replace("3", "2") for number in range(40) if number % 10 != 9]
     assert said["joined"] == sum(texts.count(text) - 1 for text in texts) > 10
     assert said["errors"] == [9, 19, 29, 39]
-    if master != "connect":
+    assert said["sql"] == ["small"]
+    if master == "connect":
+        assert (tmp_path / "streamed").read_text().splitlines() == ["0 first", "0", "1 second", "1 follows follows"]
+    else:
         assert len(said["folders"]) == 2, "each executor has a folder of its own"
         assert said["driver"] not in said["folders"]

@@ -22,7 +22,7 @@ Where several are installed, JAVA_HOME says which one is used."""
 """How to get it."""
 
 
-def problem() -> str | None:
+def problem(least: int = LEAST) -> str | None:
     """What is wrong with the Java that Spark would use: what was found, what is needed, how to get it; None if nothing.
 
     Looks where Spark does: in `JAVA_HOME` if it is set, else on the `PATH`.
@@ -39,11 +39,11 @@ def problem() -> str | None:
         version = re.search(r'version "((?:1\.)?(\d+)[^"]*)"', said)
         if done.returncode:
             found = f"{command} does not run: {' '.join(said.split())}"
-        elif version is not None and int(version[2]) < LEAST:
+        elif version is not None and int(version[2]) < least:
             found = f"{command} is Java {version[1]}"
         else:
             return None
-    return f"Spark needs Java {LEAST} or later.\nFound: {found}.\n{HOW}"
+    return f"Spark needs Java {least} or later.\nFound: {found}.\n{HOW}"
 
 
 if __name__ == "__main__":

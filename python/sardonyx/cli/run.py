@@ -30,11 +30,12 @@ def load_spark() -> Any:
         import pyspark  # noqa: F401  the part loads it lazily, and here is the place to say what is missing
 
         from sardonyx import spark
+        from sardonyx.spark.versions import OLDEST_JAVA
     except ModuleNotFoundError as error:
         raise MissingExtraError(
             f"this needs {error.name}, which is not installed: pip install 'sardonyx[spark]'"
         ) from None
-    if (missing := java.problem()) is not None:
+    if (missing := java.problem(OLDEST_JAVA)) is not None:
         raise MissingExtraError(missing)
     return spark
 

@@ -1,6 +1,6 @@
 """Sardonyx on Apache Spark: the same subscriptions and answers, for DataFrames and streams of your own.
 
-Needs PySpark 4.1 or later: `pip install 'sardonyx[spark]'`. `matcher` makes a column function of subscriptions:
+Needs PySpark 3.5 or later, see docs/install.md. `matcher` makes a column function of subscriptions:
 
     from sardonyx.spark import matcher, notification_rows
 
@@ -81,12 +81,13 @@ def __getattr__(name: str) -> Any:
             return old_names(__name__)(name)
         module = importlib.import_module(f"{__name__}.{_PLACES[name]}")
     except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] not in {"pyspark", "py4j", "pandas"}:
+        if (error.name or "").partition(".")[0] not in {"pyspark", "py4j", "pandas", "numpy"}:
             raise
         from sardonyx.errors import MissingExtraError
 
         raise MissingExtraError(
-            f"sardonyx.spark needs {error.name}, which is not installed: pip install 'sardonyx[spark]'"
+            f"sardonyx.spark needs {error.name}, which is not installed: pip install 'sardonyx[spark]', "
+            "or 'sardonyx[spark-provided]' on a platform with its own PySpark"
         ) from error
     return getattr(module, name)
 

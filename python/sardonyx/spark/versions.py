@@ -17,6 +17,8 @@ from sardonyx.errors import MissingExtraError
 
 __all__ = [
     "HAS_ARROW_UDF",
+    "OLDEST_JAVA",
+    "SCALA",
     "SPARK",
     "add_file",
     "apply_in_arrow",
@@ -32,6 +34,10 @@ SPARK = tuple(map(int, pyspark.__version__.split(".")[:2]))
 
 if SPARK < (3, 5):
     raise MissingExtraError(f"sardonyx.spark needs Spark 3.5 or later; {pyspark.__file__} is {pyspark.__version__}")
+
+OLDEST_JAVA = 17 if SPARK >= (4, 0) else 8
+SCALA = "2.13" if SPARK >= (4, 0) else "2.12"
+"""That of PySpark's own jars, for the names of connectors."""
 
 HAS_ARROW_UDF = hasattr(sf, "arrow_udf")
 """From 4.1 on. Before, columns pass through `sardonyx.spark.pandas_bridge`."""

@@ -47,7 +47,7 @@ from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
-from sardonyx.spark.versions import to_arrow
+from sardonyx.spark.versions import SCALA, to_arrow
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import open_folder
 
@@ -67,7 +67,7 @@ _STRANGERS = (KafkaError.UNKNOWN_MEMBER_ID, KafkaError.ILLEGAL_GENERATION, Kafka
 """What Kafka says if `group.instance.id` names a worker that is there."""
 
 CONNECTOR = {
-    "spark.jars.packages": f"org.apache.spark:spark-sql-kafka-0-10_2.13:{pyspark.__version__}",
+    "spark.jars.packages": f"org.apache.spark:spark-sql-kafka-0-10_{SCALA}:{pyspark.__version__}",
     # PySpark has them already.
     "spark.jars.excludes": "org.apache.hadoop:hadoop-client-runtime,org.apache.hadoop:hadoop-client-api",
     # `AT_ONCE_BYTES` bounds results. A batch that failed for their size would be repeated forever.
