@@ -13,6 +13,7 @@ import pytest
 pytest.importorskip("pyspark")
 from spark_support import drop
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, QUERY, SHIP
+from tests.support.storage import mount
 
 from sardonyx import Broker, Limits
 from sardonyx.spark import (
@@ -97,7 +98,8 @@ def test_pipelines_unpack_with_the_ids_of_all_runners(spark, tmp_path, record, i
     broker.save(tmp_path / "index")
     source = {"path": str(tmp_path / "in"), "record": record, "stream": "fleet"}
     if is_remote:
-        source |= {"path": "viewfs://port/d/in", "options": {"fs.viewfs.mounttable.port.link./d": tmp_path.as_uri()}}
+        uri, options = mount(tmp_path)
+        source |= {"path": f"{uri}/in", "options": options}
     checkpoint, out = str(tmp_path / "checkpoint") if is_stream else None, str(tmp_path / "out")
     given = {"source": source, "subscriptions": str(tmp_path / "index"), "sink": out, "checkpoint": checkpoint}
     run_pipeline(PipelineSettings(**given, dtd=DTD), spark=spark)

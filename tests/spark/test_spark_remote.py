@@ -9,7 +9,6 @@ import random
 import signal
 import subprocess
 import sys
-import uuid
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,6 +18,7 @@ import pytest
 pytest.importorskip("pyspark")
 from spark_support import configured, contents, drop
 from tests.support.containers import FILES
+from tests.support.storage import mount
 
 from sardonyx import Broker, Document, Limits
 from sardonyx.errors import SettingsError, SubscriptionFileError
@@ -32,12 +32,6 @@ from sardonyx.spark import PipelineSettings, run_pipeline
 run_pipeline(PipelineSettings.model_validate_json(open(sys.argv[1]).read()), lambda _: os.killpg(0, signal.SIGKILL))
 """
 """Dies with its JVM when a batch is written, and Spark has not committed it."""
-
-
-def mount(folder: Path) -> tuple[str, dict[str, str]]:
-    """A URI for a folder, and Hadoop's settings for it. Hadoop caches mount tables by name."""
-    name = f"lake{uuid.uuid4().hex}"
-    return f"viewfs://{name}/d", {f"fs.viewfs.mounttable.{name}.link./d": folder.as_uri()}
 
 
 @pytest.fixture

@@ -1,8 +1,9 @@
-"""A remote file system in memory, with the weakest guarantees that Sardonyx accepts: writes are visible half done."""
+"""Remote file systems for tests: one of Hadoop, and one in memory with fault injection."""
 
 from __future__ import annotations
 
 import itertools
+import uuid
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -11,6 +12,12 @@ import pytest
 
 from sardonyx.system.storage import copies, hadoop
 from sardonyx.system.storage.remote import Entry
+
+
+def mount(folder: Path) -> tuple[str, dict[str, str]]:
+    """A `viewfs` URI for a folder, and Hadoop's settings for it. Hadoop caches mount tables by name."""
+    name = f"lake{uuid.uuid4().hex}"
+    return f"viewfs://{name}/d", {f"fs.viewfs.mounttable.{name}.link./d": folder.as_uri()}
 
 
 class Crash(BaseException):
@@ -22,7 +29,7 @@ def crash() -> None:
 
 
 class MemoryFileSystem:
-    """Serves every URI, once it is constructed."""
+    """Serves every URI once it is constructed, with the weakest guarantees: writes are visible half done."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.files: dict[str, bytes] = {}
