@@ -39,9 +39,10 @@ BENCHMARKS = {
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "feeds": "polling 1,000 feeds: threads, CPU time and bursts; repairing feeds",
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
+    "spark_column": "CPU time of the Spark column on six corpora, in the JVM and the Python workers",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("corpora", "events", "publishing", "endpoints")
+_COMPARING = ("spark_column", "corpora", "events", "publishing", "endpoints")
 
 
 @click.command()

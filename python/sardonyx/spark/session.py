@@ -31,6 +31,10 @@ SETTINGS: Mapping[str, tuple[str, str]] = {
         "10",
         "every batch retained keeps the index file that it was pinned to; only the last batch is ever replayed",
     ),
+    "spark.sql.execution.arrow.maxBytesPerBatch": (
+        "4m",
+        "the JVM copies each batch several times; large ones cost page faults and cache misses",
+    ),
     "spark.sql.execution.arrow.pyspark.validateSchema.enabled": (
         "true",
         "a mistake in a column's type is named instead of read as other data",

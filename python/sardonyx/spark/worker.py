@@ -23,6 +23,7 @@ from pyspark import Broadcast, SparkFiles
 from sardonyx import _core
 from sardonyx.spark.broadcast import broadcast_file
 from sardonyx.spark.schemas import arrow_type
+from sardonyx.spark.task_overhead import reduce_task_overhead
 
 __all__ = ["OUTPUT_BYTES", "IndexReference", "row_bytes", "spans", "structs"]
 
@@ -65,6 +66,7 @@ class IndexReference:
 
     def index(self) -> _core.Index:
         """The index of this process, loaded by memory map on first use; raises `IndexFormatError`."""
+        reduce_task_overhead()
         key = json.dumps([self.content_hash, dict(self.limits), self.cost_limit], sort_keys=True)
         with _LOCK:
             index = _CACHE.get(key)

@@ -56,7 +56,8 @@ def answers(
                 )
                 yield part, found, errors
                 start += part.num_rows
-                fitting = part.num_rows * wanted_bytes // max(found.nbytes + errors.nbytes, 1)
+                given = found.get_total_buffer_size() + errors.get_total_buffer_size()
+                fitting = part.num_rows * wanted_bytes // max(given, 1)
                 asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
 
 

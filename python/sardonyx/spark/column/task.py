@@ -27,6 +27,7 @@ times, and each subscription has its own copy of a shared result."""
 MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 """The same whatever the limits: Arrow strings and Spark rows end at 2 GiB."""
 
+_MATCHES = arrow_type(MATCHES)
 _ARGUMENTS = ("payload", "document_id", "stream")
 
 
@@ -64,7 +65,10 @@ class MatchTask:
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
         starts = _starts(documents.num_rows, matches)
-        ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
+        if "result" in matches.schema.names:
+            ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
+        else:
+            ends = starts * ROW_BYTES
         whole, undecided = _faults(documents.num_rows, errors)
         for first, last in spans(ends, self.output_bytes):
             within = matches.slice(starts[first], starts[last] - starts[first])
@@ -74,7 +78,7 @@ class MatchTask:
             rows = pa.record_batch(columns)
             notifications = _lists(starts[first : last + 1] - starts[first], rows, MATCHES["notifications"])
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
-            yield pa.StructArray.from_arrays(parts, fields=list(arrow_type(MATCHES)))
+            yield pa.StructArray.from_arrays(parts, fields=list(_MATCHES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +192,9 @@ def _within_budget(
 
 def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:
     """`error` and `undecided` of each document."""
+    if not errors.num_rows:
+        offsets, none = pa.array(np.zeros(documents + 1, np.int32)), pa.nulls(0, _MATCHES["undecided"].type.value_type)
+        return pa.nulls(documents, _MATCHES["error"].type), pa.ListArray.from_arrays(offsets, none)
     of_pairs = pc.is_valid(errors.column("subscription_id"))
     whole, pairs = errors.filter(pc.invert(of_pairs)), errors.filter(of_pairs)
     places = pc.index_in(pa.array(np.arange(documents)), value_set=whole.column("document").cast(pa.int64()))

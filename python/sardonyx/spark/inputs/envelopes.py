@@ -14,6 +14,7 @@ from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
 from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.task_overhead import reduce_task_overhead
 
 __all__ = ["unwrapped"]
 
@@ -29,6 +30,7 @@ def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFra
 def _unwrap(
     profile_fields: dict[str, Any], limit_fields: dict[str, Any], batches: Iterable[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
+    reduce_task_overhead()
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
     for batch, given_payloads in _contents(batches, limit_fields):
         rows, ids, payloads = [], [], []

@@ -27,6 +27,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
 from sardonyx.spark.schemas import REASON, arrow_type
+from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.versions import is_connect
 from sardonyx.system.growing import wait_for_writer
 
@@ -103,6 +104,7 @@ class SplitTask:
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
+        reduce_task_overhead()
         reader = FileReader(self.record, self.entities, Limits(**self.limits))
         listed = (ListedFile(files, row) for files in batches for row in range(files.num_rows))
         rows: list[int] = []

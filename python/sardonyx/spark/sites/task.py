@@ -19,6 +19,7 @@ from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka.outbox import next_size, route
 from sardonyx.routing.records import Received, arrivals
 from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
 
 __all__ = ["DOCUMENT_COLUMNS", "ROUTED", "RouteTask"]
@@ -63,6 +64,7 @@ class RouteTask:
         A row is a pickle of the records, and of what was read: by site and partition the next offset, and how many
         documents there were. Records of one document share its payload, which so travels once.
         """
+        reduce_task_overhead()
         room, most, is_full = self.room, 1, False
         for batch in batches:
             # Spark sends all documents, whether they are wanted or not.
