@@ -20,6 +20,7 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
+use sardonyx_core::index::bytes::Read;
 use sardonyx_core::join::Population;
 use sardonyx_core::join::budget::Excess;
 use sardonyx_core::join::publish::{Message, Outcome, Reason, Refusal, Wanted};
@@ -58,7 +59,7 @@ impl From<&Reason> for Fields {
 #[pyclass(frozen, module = "sardonyx._core")]
 #[derive(Debug)]
 pub(crate) struct JoinState {
-    session: Session,
+    pub(crate) session: Session,
 }
 
 /// The columns of published documents.
@@ -298,10 +299,8 @@ impl JoinState {
         let (tables, repetitions) = work(py, || {
             let joins = index.subscriptions().joins();
             let population = joins.snapshot();
-            let mut messages = Vec::new();
-            for rows in &rows {
-                rows.messages(&population, arrival_us.unwrap_or(i64::MAX), &mut messages)?;
-            }
+            let messages = rows.iter().flat_map(|rows| rows.messages(&population, arrival_us.unwrap_or(i64::MAX)));
+            let messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
             let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
             outcome_tables(self.session.join(joins, messages, how), ErrorTable::default())
         })?;
@@ -396,14 +395,18 @@ fn add_errors(outcome: &Outcome, errors: &mut ErrorTable) {
 /// Notifications, derived documents and errors, and how many documents were repetitions.
 type Tables = ([RecordBatch; 3], u64);
 
-fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result<Tables, Failed> {
+pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result<Tables, Failed> {
     add_errors(&outcome, &mut errors);
     let notifications = notification_table(&outcome).map_err(arrow_error)?;
     let derived = derived_table(&outcome).map_err(arrow_error)?;
     Ok(([notifications, derived, errors.finish().map_err(arrow_error)?], outcome.repetitions))
 }
 
-fn outcome_dict<'py>(py: Python<'py>, tables: [RecordBatch; 3], repetitions: u64) -> PyResult<Bound<'py, PyDict>> {
+pub(crate) fn outcome_dict<'py>(
+    py: Python<'py>,
+    tables: [RecordBatch; 3],
+    repetitions: u64,
+) -> PyResult<Bound<'py, PyDict>> {
     let dict = table_dict(py, ["notifications", "derived", "errors"], tables)?;
     dict.set_item("repetitions", repetitions)?;
     Ok(dict)
@@ -422,7 +425,7 @@ fn table_dict<'py, const N: usize>(
 }
 
 /// Rows of a table of witnesses.
-struct WitnessRows {
+pub(crate) struct WitnessRows {
     documents: UInt32Array,
     ids: StringArray,
     streams: StringArray,
@@ -431,7 +434,7 @@ struct WitnessRows {
 }
 
 impl WitnessRows {
-    fn new(batch: &RecordBatch) -> PyResult<WitnessRows> {
+    pub(crate) fn new(batch: &RecordBatch) -> PyResult<WitnessRows> {
         let column = |name: &str| {
             let missing = || PyValueError::new_err(format!("the table of witnesses has no column {name:?}"));
             batch.column_by_name(name).ok_or_else(missing)
@@ -452,19 +455,16 @@ impl WitnessRows {
         })
     }
 
-    fn messages<'r>(
+    pub(crate) fn messages<'r>(
         &'r self,
         population: &Population,
         arrival: i64,
-        into: &mut Vec<Message<'r>>,
-    ) -> Result<(), Failed> {
-        for row in 0..self.documents.len() {
+    ) -> impl Iterator<Item = Read<Message<'r>>> {
+        (0..self.documents.len()).map(move |row| {
             let stream = self.streams.is_valid(row).then(|| self.streams.value(row));
             let (number, id, time) = (self.documents.value(row), self.ids.value(row), self.times.value(row));
-            let witnesses = self.witnesses.value(row);
-            into.push(message(population, number, stream, id, time, arrival, witnesses).map_err(malformed)?);
-        }
-        Ok(())
+            message(population, number, stream, id, time, arrival, self.witnesses.value(row))
+        })
     }
 }
 

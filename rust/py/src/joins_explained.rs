@@ -9,6 +9,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyDict, PyList};
 use sardonyx_core::document::{Document, Limits};
 use sardonyx_core::join::Population;
+use sardonyx_core::join::buckets::Serial;
 use sardonyx_core::join::explain::{Explanation, GivenDocument, explain};
 use sardonyx_core::join::parts::{DefinitionId, SourceKind};
 use sardonyx_core::join::witnesses::UnitWitness;
@@ -53,6 +54,8 @@ pub(crate) fn explanation_dict<'py>(
     let dict = PyDict::new(py);
     dict.set_item("query", query)?;
     dict.set_item("joined", explanation.joined)?;
+    dict.set_item("serial", explanation.serial.map(|reason| reason.to_string()))?;
+    dict.set_item("serial_in_tables", explanation.serial.is_some_and(|reason| reason != Serial::MayBeRead))?;
     let lines = explanation
         .lines
         .iter()

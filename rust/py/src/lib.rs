@@ -11,6 +11,7 @@ mod document;
 mod errors;
 mod explain;
 mod index;
+mod join_buckets;
 mod joins;
 mod joins_explained;
 mod matchers;
@@ -33,6 +34,9 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<document::Document>()?;
     module.add_class::<index::Index>()?;
     module.add_class::<index::View>()?;
+    module.add_class::<join_buckets::JoinBucket>()?;
+    module.add_class::<join_buckets::JoinPlan>()?;
+    module.add_class::<join_buckets::JoinSegment>()?;
     module.add_class::<joins::JoinState>()?;
     module.add_class::<projection::Projection>()?;
     module.add_class::<relational::PathSet>()?;

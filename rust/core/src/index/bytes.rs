@@ -70,6 +70,11 @@ impl<'b> Reader<'b> {
         self.bytes.is_empty()
     }
 
+    /// How many bytes are unread.
+    pub fn remaining(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// That many bytes.
     pub fn take(&mut self, count: usize) -> Read<&'b [u8]> {
         let (taken, rest) = self.bytes.split_at_checked(count).ok_or(CUT)?;

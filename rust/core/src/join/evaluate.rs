@@ -18,7 +18,8 @@ use super::tuple::{Cell, DocumentId, NOT_POSTED, Tuple};
 use super::values::TupleId;
 use super::witnesses::Binding;
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -34,8 +35,8 @@ pub(super) struct Joining<'p> {
     waiting: VecDeque<Tuple>,
     /// Queries of one block that take part, by source.
     singles: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
-    /// What was given out already by queries that may give the same out twice.
-    given: HashSet<(QueryId, Documents, Given), FixedState>,
+    /// What was given out already by queries that may give the same out twice, and whether it was reported.
+    given: HashMap<(QueryId, Documents, Given), bool, FixedState>,
 }
 
 /// What a unit costs, one on the list of a value that a new one has, and a result, with each block of it.
@@ -72,7 +73,7 @@ impl State {
             return Err(StateFull { needed, limit });
         }
         let document = self.enter(arrived);
-        let (singles, given) = (HashMap::default(), HashSet::default());
+        let (singles, given) = (HashMap::default(), HashMap::default());
         let mut run = Joining { population, budget, joined, waiting: VecDeque::new(), singles, given };
         for witness in &arrived.tuples {
             let payer = Payer::reader(population, witness.source);
@@ -83,7 +84,18 @@ impl State {
         }
         let mut done = Vec::with_capacity(run.waiting.len());
         while let Some(tuple) = run.waiting.pop_front() {
-            self.single(&mut run, &tuple);
+            if let Some(mut shard) = self.shard.take() {
+                let fetched = shard.fetch(population, self, &tuple);
+                self.shard = Some(shard);
+                if let Err(full) = fetched {
+                    done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
+                    self.leave(document);
+                    return Err(full);
+                }
+            }
+            if self.shard.as_ref().is_none_or(|shard| shard.is_home) {
+                self.single(&mut run, &tuple);
+            }
             self.pairs(&mut run, &tuple, false);
             // Seen from the left, what is older can only be right of a JOIN.
             if population.has_joins() || tuple.time < self.newest {
@@ -113,7 +125,7 @@ impl State {
             }
             let results =
                 NodeChoice::run(query, population.parts(), None, tuple, &mut run.budget.cost, Payer::Query(*id));
-            results.into_iter().flatten().for_each(|nodes| self.give(run, *id, None, tuple, nodes));
+            results.into_iter().flatten().for_each(|nodes| self.give(run, *id, None, tuple, nodes, true));
         }
     }
 
@@ -223,12 +235,16 @@ impl State {
         let query = &population.queries()[candidate.query];
         let kept = &self.tuples[other];
         let (left, right) = if is_left { (tuple, kept) } else { (kept, tuple) };
+        let is_own = self.shard.as_mut().is_none_or(|shard| shard.owns(candidate.query, [left, right], &self.values));
+        if !is_own && query.found.is_none() {
+            return;
+        }
         let (purse, payer) = (&mut run.budget.cost, Payer::Query(candidate.query));
         if candidate.needs_nodes {
             self.counters.proofs += 1;
             let results = NodeChoice::run(query, population.parts(), Some(left), right, purse, payer);
             results.into_iter().flatten().for_each(|nodes| {
-                self.give(run, candidate.query, Some((other, is_left)), tuple, nodes);
+                self.give(run, candidate.query, Some((other, is_left)), tuple, nodes, is_own);
             });
             return;
         }
@@ -237,11 +253,11 @@ impl State {
         if (search < RESULT || purse.charge(payer, search))
             && let Some(nodes) = direct(query, left, right)
         {
-            self.give(run, candidate.query, Some((other, is_left)), tuple, nodes);
+            self.give(run, candidate.query, Some((other, is_left)), tuple, nodes, is_own);
         }
     }
 
-    /// Gives nodes that satisfy a query to those who asked.
+    /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.
     fn give(
         &mut self,
         run: &mut Joining<'_>,
@@ -249,6 +265,7 @@ impl State {
         other: Option<(TupleId, bool)>,
         tuple: &Tuple,
         nodes: Given,
+        mut reports: bool,
     ) {
         let population = run.population;
         let query = &population.queries()[id];
@@ -262,13 +279,15 @@ impl State {
         if !run.budget.cost.charge(Payer::Query(id), RESULT + BLOCK * blocks) {
             return;
         }
+        let mut found = query.found;
         if query.repeats {
             let documents = tuples().flat_map(|tuple| tuple.parts.iter().map(|part| part.document)).collect();
-            if !run.given.insert((id, documents, nodes.clone())) {
-                return;
+            match run.given.entry((id, documents, nodes.clone())) {
+                Entry::Vacant(entry) => _ = entry.insert(reports),
+                Entry::Occupied(mut entry) => (found, reports) = (None, reports && !entry.insert(true)),
             }
         }
-        if !query.subscriptions.is_empty() {
+        if reports && !query.subscriptions.is_empty() {
             let publishes = |number: &u32| population.subscriptions()[*number].publish.is_some();
             if run.joined.counts_only && !query.subscriptions.iter().any(publishes) {
                 run.joined.count += 1;
@@ -287,7 +306,7 @@ impl State {
                 });
             }
         }
-        if let (Some(source), [Some(left), Some(right)]) = (query.found, sides) {
+        if let (Some(source), [Some(left), Some(right)]) = (found, sides) {
             let payer = Payer::Chain(source);
             if run.budget.is_left_out(&payer) {
                 return;

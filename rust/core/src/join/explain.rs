@@ -1,7 +1,7 @@
 //! Why documents do or do not satisfy a join.
 
-use super::compile::NO_PATH;
-use super::parts::{DefinitionId, OperandId, SourceId, SourceKind};
+use super::buckets::{Serial, serial_reason};
+use super::parts::{OperandId, SourceId, SourceKind};
 use super::population::{Population, Registration};
 use super::publish::{Message, Wanted, publish};
 use super::query::Subscription;
@@ -48,6 +48,8 @@ pub struct Explanation {
     pub lines: Vec<Line>,
     /// Whether the documents are joined, each as the block of its place; None if none were given.
     pub joined: Option<bool>,
+    /// Why it cannot be partitioned by key.
+    pub serial: Option<Serial>,
 }
 
 /// Most characters of a value that are shown.
@@ -75,7 +77,7 @@ pub fn explain(population: &Population, subscription: &Subscription, documents: 
         lines.extend(key.edges.iter().map(|edge| work.equality(place, *edge)));
     }
     let joined = (!documents.is_empty()).then(|| work.is_joined());
-    Explanation { lines, joined }
+    Explanation { lines, joined, serial: serial_reason(population, subscription) }
 }
 
 fn taken_apart<'d>(population: &Population, documents: &[GivenDocument<'d>]) -> Vec<Witnesses<'d>> {
@@ -167,7 +169,7 @@ impl Work<'_, '_> {
     fn side(&self, place: usize, is_left: bool, operand: OperandId) -> (String, BTreeSet<String>) {
         let parts = self.population.parts();
         let normal = parts.operands[operand].normal;
-        let (block, definition) = self.origin(place, is_left, parts.operands[operand].definition);
+        let (block, definition) = self.population.origin(place, is_left, parts.operands[operand].definition);
         let path = parts.definitions[definition].from_root.map_or("?", |path| &self.population.paths().get(path).text);
         let text = match normal {
             Normal::Exact => path.to_owned(),
@@ -179,21 +181,6 @@ impl Work<'_, '_> {
         let tuples = self.taken.get(block).into_iter().flat_map(|taken| &taken.tuples);
         let values = tuples.flat_map(|tuple| &tuple.values).filter(|value| Some(&value.operand) == own);
         (format!("block {} {text}", block + 1), values.map(|value| value.value.clone().into_owned()).collect())
-    }
-
-    /// The block and the definition that a definition of a step comes from.
-    fn origin(&self, place: usize, is_left: bool, definition: DefinitionId) -> (usize, DefinitionId) {
-        if !is_left {
-            return (place + 1, definition);
-        }
-        let key = &self.population.parts().definitions[definition].key;
-        match self.population.parts().sources[key.source].kind {
-            SourceKind::Found(query) if key.path != NO_PATH => {
-                let output = self.population.queries()[query].key.outputs[key.path as usize];
-                self.origin(place.saturating_sub(1), output.is_left, output.definition)
-            }
-            _ => (0, definition),
-        }
     }
 
     /// Whether the documents are joined when they are published by themselves.

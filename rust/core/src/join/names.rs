@@ -85,7 +85,8 @@ impl<'p> Names<'p> {
         digest([&definition[..], format!("{:?}", operand.normal).as_bytes()])
     }
 
-    fn edge(&mut self, id: EdgeId) -> Name {
+    /// The name of an edge.
+    pub fn edge(&mut self, id: EdgeId) -> Name {
         let edge = &self.population.parts().edges[id];
         let (left, right) = (self.operand(edge.left), self.operand(edge.right));
         digest([&left[..], &right])

@@ -3,7 +3,7 @@
 //! Whoever changes one changes a copy, which costs little because copies share what is equal, while others go on with
 //! the population that they began with.
 
-use super::compile::{Blocks, Compiled, found, pair, single};
+use super::compile::{Blocks, Compiled, NO_PATH, found, pair, single};
 use super::parts::{DefinitionId, OperandId, Parts, QueryId, SourceKind};
 use super::paths::Paths;
 use super::query::{Held, Output, Query, Shape, Subscription, SubscriptionId};
@@ -191,6 +191,21 @@ impl Population {
     /// A subscription by its id.
     pub fn find(&self, id: &str) -> Option<&Subscription> {
         self.ids.get(id).map(|number| &self.subscriptions[*number])
+    }
+
+    /// The block and the definition that a definition of a step comes from.
+    pub(super) fn origin(&self, place: usize, is_left: bool, definition: DefinitionId) -> (usize, DefinitionId) {
+        if !is_left {
+            return (place + 1, definition);
+        }
+        let key = &self.parts.definitions[definition].key;
+        match self.parts.sources[key.source].kind {
+            SourceKind::Found(query) if key.path != NO_PATH => {
+                let output = self.queries[query].key.outputs[key.path as usize];
+                self.origin(place.saturating_sub(1), output.is_left, output.definition)
+            }
+            _ => (0, definition),
+        }
     }
 
     /// Whether any subscription publishes its results.

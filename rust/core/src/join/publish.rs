@@ -161,14 +161,9 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
             outcome.refused.push((message.number, refusal));
             continue;
         }
-        let Message { number, stream, id, mut time, mut arrival, version, witnesses } = message;
-        if time == arrival {
-            // It happens as it arrives, and is not late because another one was quicker.
-            time = time.max(state.clock().map_or(time, |clock| clock + 1));
-            arrival = time;
-        }
-        // What lies ahead makes nothing late that happens now.
-        latest = latest.max(Some(time.min(arrival)));
+        let Message { number, stream, id, time, arrival, version, witnesses } = message;
+        let (time, clock) = state.stamped(time, arrival);
+        latest = latest.max(Some(clock));
         let Witnesses { tuples, unsearched } = witnesses;
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
         outcome.add(hear_all(population, state, number, &arrived, unsearched, wanted));
@@ -181,7 +176,7 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
 
 /// Why a document's timestamp is not to be believed. Documents that joins make are not asked: theirs is that of one which
 /// was heard.
-fn unbelievable(settings: &Settings, message: &Message<'_>) -> Option<Refusal> {
+pub(super) fn unbelievable(settings: &Settings, message: &Message<'_>) -> Option<Refusal> {
     let Message { time, arrival, .. } = *message;
     if !MOMENTS.contains(&time) {
         return Some(Refusal::NoMoment(time));
@@ -192,7 +187,7 @@ fn unbelievable(settings: &Settings, message: &Message<'_>) -> Option<Refusal> {
 }
 
 /// Joins a document, and the documents that its results are, as far as the budget of the document goes.
-fn hear_all(
+pub(super) fn hear_all(
     population: &Population,
     state: &mut State,
     number: u32,

@@ -24,14 +24,24 @@ const CHECKSUM_BYTES: usize = 16;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
 pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
-    let Witnesses { tuples, unsearched } = witnesses;
     let mut writer = Writer::default();
-    if tuples.is_empty() && unsearched.is_empty() {
-        return writer.bytes;
+    write_witnesses(&mut writer, witnesses.tuples.iter(), &witnesses.unsearched);
+    writer.bytes
+}
+
+/// [`encode_witnesses`] for some of a document's tuples.
+pub(super) fn write_witnesses<'w>(
+    writer: &mut Writer,
+    tuples: impl Iterator<Item = &'w UnitWitness<'w>> + Clone,
+    unsearched: &[u32],
+) {
+    let count = tuples.clone().count();
+    if count == 0 && unsearched.is_empty() {
+        return;
     }
     writer.length(unsearched.len());
     unsearched.iter().for_each(|definition| writer.small(*definition));
-    writer.length(tuples.len());
+    writer.length(count);
     for tuple in tuples {
         writer.small(tuple.source);
         writer.length(tuple.bindings.len());
@@ -46,15 +56,14 @@ pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
         }
         writer.option(tuple.text.as_ref(), write_text);
     }
-    writer.bytes
 }
 
-fn write_text(writer: &mut Writer, text: &RootText) {
+pub(super) fn write_text(writer: &mut Writer, text: &RootText) {
     writer.bytes.push(u8::from(text.is_wrapped));
     writer.block(text.xml.as_bytes());
 }
 
-fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
+pub(super) fn read_text(reader: &mut Reader<'_>) -> Read<RootText> {
     let is_wrapped = reader.take(1)?[0] != 0;
     Ok(RootText { xml: reader.text()?.into(), is_wrapped })
 }

@@ -113,6 +113,11 @@ impl Session {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The settings.
+    pub fn settings(&self) -> Settings {
+        self.lock().settings().clone()
+    }
+
     /// Figures of the state; does not wait for documents that are being joined.
     pub fn figures(&self) -> Figures {
         self.figures.lock().unwrap_or_else(PoisonError::into_inner).clone()

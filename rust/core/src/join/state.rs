@@ -1,5 +1,6 @@
 //! The state: what was published and may still join, and what a new document joins with.
 
+use super::buckets::Shard;
 use super::budget::{Payer, Purse};
 use super::frequent::{FREQUENT_BYTES, Frequent};
 use super::node_choice::Given;
@@ -169,7 +170,9 @@ pub struct State {
     clock: Option<i64>,
     /// The documents by the hash of their names.
     names: HashTable<DocumentId>,
-    serial: u64,
+    /// Set if this is one of several buckets.
+    pub(super) shard: Option<Box<Shard>>,
+    pub(super) serial: u64,
     unit_bytes: usize,
     /// What is taken of these by what chains have found.
     found_bytes: usize,
@@ -203,6 +206,7 @@ impl State {
             seen: BTreeSet::new(),
             clock: None,
             names: HashTable::new(),
+            shard: None,
             serial: 0,
             unit_bytes: 0,
             found_bytes: 0,
@@ -285,6 +289,17 @@ impl State {
         if self.clock.is_some_and(|clock| clock.saturating_sub(now) > self.settings.ahead_us) {
             self.clock = Some(now);
         }
+    }
+
+    /// A document's timestamp, and how far it moves the clock.
+    pub(super) fn stamped(&self, time: i64, arrival: i64) -> (i64, i64) {
+        if time == arrival {
+            // It happens as it arrives, and is not late because another one was quicker.
+            let time = time.max(self.clock.map_or(time, |clock| clock + 1));
+            return (time, time);
+        }
+        // What lies ahead makes nothing late that happens now.
+        (time, time.min(arrival))
     }
 
     /// Ends a batch of documents whose largest timestamp is this: moves the watermark, and lets go what it passed.
@@ -537,6 +552,13 @@ impl State {
     /// Puts down a document that has tuples.
     pub(super) fn enter(&mut self, arrived: &Arrived<'_>) -> DocumentId {
         self.enter_named(arrived.stream.clone(), arrived.id.clone(), arrived.time)
+    }
+
+    /// The number of a document, which is entered if it is not there.
+    pub(super) fn find_or_enter(&mut self, stream: Option<&str>, id: &str, time: i64) -> DocumentId {
+        let is_it = |entry: &DocumentEntry| (entry.time, entry.stream.as_deref(), &*entry.id) == (time, stream, id);
+        let known = self.names.find(name_hash(stream, id), |other| is_it(&self.documents[*other])).copied();
+        known.unwrap_or_else(|| self.enter_named(stream.map(Arc::from), id.into(), time))
     }
 
     /// Puts down a document by its names.

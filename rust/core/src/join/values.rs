@@ -48,7 +48,7 @@ pub struct Values {
 }
 
 /// A value's key: its text behind a zero, or its hash behind a one.
-fn key_of(value: &str) -> SmallVec<[u8; 24]> {
+pub(super) fn key_of(value: &str) -> SmallVec<[u8; 24]> {
     let mut key = SmallVec::new();
     if value.len() <= LONG {
         key.push(0);
@@ -58,6 +58,11 @@ fn key_of(value: &str) -> SmallVec<[u8; 24]> {
         key.extend_from_slice(&Blake2b::<U32>::digest(value.as_bytes()));
     }
     key
+}
+
+/// The text in a key, unless it is a hash.
+pub(super) fn text_of(key: &[u8]) -> Option<&str> {
+    std::str::from_utf8(key.strip_prefix(&[0])?).ok()
 }
 
 impl Values {

@@ -1,0 +1,193 @@
+//! One batch in one bucket. Nothing mutable outlives it, so a retried task gives the same again.
+
+use super::plan::Plan;
+use super::route::{CLOCK, COPIED, Entry, HOME, REPEATS, REPORTS};
+use super::segment::{Bytes, Segment};
+use super::shard::{FIRST_NEW, Shard};
+use crate::index::bytes::{Read, Reader};
+use crate::join::publish::{Outcome, Reason, Refusal, Wanted, hear_all};
+use crate::join::saved::decode_witnesses;
+use crate::join::state::Arrived;
+use crate::join::{Settings, State};
+use std::sync::Arc;
+
+/// A chunk ends after this many documents, or bytes of notifications.
+const CHUNK_DOCUMENTS: usize = 16_384;
+const CHUNK_BYTES: usize = 8 << 20;
+const NOTIFICATION_BYTES: usize = 128;
+
+/// What a bucket starts from.
+#[derive(Debug)]
+pub struct Batch {
+    /// The number of the bucket; `buckets` for the serial one.
+    pub number: u32,
+    /// How many hash buckets there are.
+    pub buckets: u32,
+    /// When the documents arrived.
+    pub arrival: i64,
+    /// The most bytes of notifications and results of one document.
+    pub output_bytes: u64,
+    /// [`Summary::clock`] of the batch before.
+    pub clock: Option<i64>,
+    /// The state of a stream. `None` for a table, whose state expires as its documents are joined.
+    pub segments: Option<Vec<Segment>>,
+}
+
+/// What some documents led to.
+#[derive(Debug, Default)]
+pub struct Chunk {
+    /// The ids of the documents, by their numbers in the outcomes.
+    pub ids: Vec<Arc<str>>,
+    /// What no other bucket reports.
+    pub unique: Outcome,
+    /// What others may report too in the same batch.
+    pub repeated: Outcome,
+}
+
+/// What is left of a batch. Each document counts in one bucket only.
+#[derive(Debug, Default)]
+pub struct Summary {
+    /// What a stream adds to its state.
+    pub segment: Option<Vec<u8>>,
+    /// The largest timestamp so far, equal in all buckets.
+    pub clock: Option<i64>,
+    /// Documents, late ones and duplicates included.
+    pub documents: u64,
+    /// Late documents.
+    pub late: u64,
+    /// Duplicates.
+    pub repetitions: u64,
+    /// Tuples received.
+    pub tuples: u64,
+    /// Tuples loaded from segments.
+    pub loaded: u64,
+    /// The most frequent keys, with their numbers of tuples.
+    pub hot_keys: Vec<(String, u64)>,
+}
+
+/// A bucket at work: call [`Bucket::next_chunk`] until it gives `None`, then [`Bucket::finish`].
+pub struct Bucket {
+    plan: Arc<Plan>,
+    state: State,
+    parcels: Bytes,
+    /// Timestamps and offsets of the entries to join.
+    pending: std::vec::IntoIter<(i64, usize)>,
+    is_serial: bool,
+    is_table: bool,
+    arrival: i64,
+    wanted: Wanted,
+    summary: Summary,
+}
+
+impl std::fmt::Debug for Bucket {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "Bucket({} documents pending)", self.pending.len())
+    }
+}
+
+impl Bucket {
+    /// Starts on all parcels of a batch, concatenated in any order.
+    ///
+    /// # Errors
+    /// If they are not parcels.
+    pub fn new(plan: Arc<Plan>, settings: Settings, batch: Batch, parcels: Bytes) -> Read<Bucket> {
+        let Batch { number, buckets, arrival, output_bytes, clock, segments } = batch;
+        let (mut state, is_table) = (State::new(settings), segments.is_none());
+        state.shard = Some(Box::new(Shard::new(plan.clone(), number, buckets, segments.unwrap_or_default())));
+        state.serial = FIRST_NEW;
+        state.start(clock, Vec::new());
+        state.arrive(arrival);
+        let bytes = (*parcels).as_ref();
+        let (mut reader, mut pending, mut clock) = (Reader::new(bytes), Vec::new(), state.clock());
+        while !reader.is_empty() {
+            let offset = bytes.len() - reader.remaining();
+            let Entry { document: (time, ..), flags, .. } = Entry::read(&mut reader)?;
+            if flags == CLOCK {
+                clock = clock.max(Some(state.stamped(time, arrival).1));
+            } else {
+                pending.push((time, offset));
+            }
+        }
+        pending.sort_unstable();
+        for run in pending.chunk_by_mut(|a, b| a.0 == b.0) {
+            run.sort_by_cached_key(|(_, offset)| Entry::read(&mut Reader::new(&bytes[*offset..])).ok());
+        }
+        let (wanted, summary) = (Wanted { counts_only: false, output_bytes }, Summary { clock, ..Summary::default() });
+        let (pending, is_serial) = (pending.into_iter(), number == buckets);
+        Ok(Bucket { plan, state, parcels, pending, is_serial, is_table, arrival, wanted, summary })
+    }
+
+    /// Joins the next documents.
+    ///
+    /// # Errors
+    /// If the parcels are of another population.
+    pub fn next_chunk(&mut self) -> Read<Option<Chunk>> {
+        let (mut chunk, mut bytes, parcels) = (Chunk::default(), 0, self.parcels.clone());
+        while chunk.ids.len() < CHUNK_DOCUMENTS && bytes < CHUNK_BYTES {
+            let Some((time, offset)) = self.pending.next() else { break };
+            if self.is_table && chunk.ids.len() % 256 == 0 {
+                self.state.advance(time.min(self.arrival - 1));
+            }
+            let entry = Entry::read(&mut Reader::new(&(*parcels).as_ref()[offset..]))?;
+            let id: Arc<str> = entry.document.2.into();
+            let mut outcome = self.join(&entry, chunk.ids.len() as u32, id.clone())?;
+            chunk.ids.push(id);
+            let results = outcome.notifications.iter().filter_map(|(_, one)| one.result.as_deref());
+            bytes += results.map(str::len).sum::<usize>();
+            bytes += NOTIFICATION_BYTES * (outcome.notifications.len() + outcome.failures.len());
+            let late = outcome.refused.extract_if(.., |(_, refusal)| matches!(refusal, Refusal::Late { .. }));
+            chunk.unique.refused.extend(late);
+            if entry.flags & COPIED != 0 {
+                let undecided = outcome.failures.extract_if(.., |failure| matches!(failure.error, Reason::Excess(_)));
+                chunk.repeated.failures.extend(undecided);
+                chunk.repeated.refused.append(&mut outcome.refused);
+            }
+            let may_repeat = entry.flags & REPEATS != 0 && !self.is_serial;
+            if may_repeat { &mut chunk.repeated } else { &mut chunk.unique }.add(outcome);
+        }
+        self.shard().cached_keys.clear();
+        Ok((!chunk.ids.is_empty()).then_some(chunk))
+    }
+
+    fn shard(&mut self) -> &mut Shard {
+        self.state.shard.as_mut().expect("the state of a bucket has a shard")
+    }
+
+    fn join(&mut self, entry: &Entry<'_>, number: u32, id: Arc<str>) -> Read<Outcome> {
+        let (time, stream) = (self.state.stamped(entry.document.0, self.arrival).0, entry.document.1);
+        let (reports, mut outcome) = (entry.flags & REPORTS != 0, Outcome::default());
+        self.summary.documents += u64::from(reports);
+        if let Some(watermark) = self.state.watermark().filter(|watermark| time < *watermark) {
+            self.summary.late += u64::from(reports);
+            outcome.refused.extend(reports.then_some((number, Refusal::Late { time, watermark })));
+        } else if self.shard().has_seen((time, stream, &id)) {
+            outcome.repetitions = 1;
+        } else {
+            self.shard().is_home = self.is_serial || entry.flags & HOME != 0;
+            let population = self.plan.population_of(self.is_serial);
+            let witnesses = decode_witnesses(population, entry.witnesses)?;
+            self.summary.tuples += witnesses.tuples.len() as u64;
+            let (stream, version) = (stream.map(Arc::from), self.plan.version);
+            let arrived = Arrived { stream, id, time, version, tuples: witnesses.tuples };
+            outcome = hear_all(population, &mut self.state, number, &arrived, witnesses.unsearched, self.wanted);
+            let members = &self.plan.group(self.is_serial).members;
+            outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
+        }
+        self.summary.repetitions += outcome.repetitions * u64::from(reports);
+        Ok(outcome)
+    }
+
+    /// Ends the batch.
+    pub fn finish(self) -> Summary {
+        let Bucket { mut state, mut summary, is_table, is_serial, .. } = self;
+        let Some(shard) = state.shard.take() else { return summary };
+        if let Some(clock) = summary.clock.filter(|_| !is_table) {
+            summary.segment = shard.flush(&state, clock.saturating_sub(state.settings().lateness_us));
+        }
+        summary.loaded = shard.loaded.len() as u64;
+        if !is_serial {
+            summary.hot_keys = shard.hot.finish();
+        }
+        summary
+    }
+}

@@ -1,0 +1,101 @@
+//! The keys of the subscriptions that run together: in the hash buckets, or in the serial bucket.
+
+use super::keys::{Keyed, Side};
+use super::{Map, Set};
+use crate::join::Population;
+use crate::join::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
+use crate::join::query::{QueryKey, Subscription};
+use crate::join::trie::SetTrie;
+use std::sync::Arc;
+
+/// Two patterns get this many keys before queries reuse keys with fewer equalities. Each key costs a copy of a tuple.
+const OWN_KEYS: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    /// Each subscription with the version since which it runs here.
+    pub(super) members: Map<Arc<str>, u64>,
+    /// The same for sources: older tuples are garbage.
+    pub(super) sources: Map<SourceId, u64>,
+    /// Sources of queries with one block.
+    pub(super) singles: Set<SourceId>,
+    /// Sources of queries for which different tuples can give the same result.
+    pub(super) repeating: Set<SourceId>,
+    /// The left and right side of the key of each last step.
+    pub(super) owners: Map<QueryId, [usize; 2]>,
+    pub(super) sides: Vec<Side>,
+    side_ids: Map<Vec<OperandId>, usize>,
+    /// Sides by their newest operand, which tends to be the least shared.
+    by_operand: Map<OperandId, Vec<usize>>,
+    keys: Vec<Vec<EdgeId>>,
+    key_ids: SetTrie,
+    key_counts: Map<(Option<SourceId>, SourceId), usize>,
+    chosen: Map<QueryId, usize>,
+}
+
+impl Group {
+    /// The key of a query of two blocks: the one that it has, else `inherited`, else a new or reused one.
+    pub(super) fn choose(&mut self, id: QueryId, query: &QueryKey, inherited: Option<Vec<EdgeId>>) -> Vec<EdgeId> {
+        let number = *self.chosen.entry(id).or_insert_with(|| {
+            let count = self.key_counts.entry((query.left, query.right)).or_default();
+            let may_reuse = inherited.is_none() && *count >= OWN_KEYS;
+            let edges = inherited.unwrap_or_else(|| query.edges.to_vec());
+            let subsets = self.key_ids.subsets(&edges, &mut 0).into_iter().map(|key| key as usize);
+            let largest = subsets.max_by_key(|key| self.keys[*key].len());
+            largest.filter(|key| may_reuse || self.keys[*key] == edges).unwrap_or_else(|| {
+                *count += 1;
+                self.key_ids.insert(&edges, self.keys.len() as u32);
+                self.keys.push(edges);
+                self.keys.len() - 1
+            })
+        });
+        self.keys[number].clone()
+    }
+
+    /// Adds a subscription with the key of each of its steps.
+    pub(super) fn add(
+        &mut self,
+        population: &Population,
+        subscription: &Subscription,
+        since: u64,
+        keys: &[Vec<EdgeId>],
+    ) {
+        self.members.insert(subscription.id.clone(), since);
+        let last = subscription.last_step();
+        for (step, edges) in subscription.steps.iter().zip(keys) {
+            let query = &population.queries()[*step].key;
+            for source in query.left.into_iter().chain([query.right]) {
+                self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
+                if query.left.is_none() {
+                    self.singles.insert(source);
+                } else if population.queries()[last].repeats {
+                    self.repeating.insert(source);
+                }
+            }
+            if query.left.is_some() {
+                let sides = [0, 1].map(|role| self.side(population.parts(), edges, role));
+                if *step == last {
+                    self.owners.insert(last, sides);
+                }
+            }
+        }
+    }
+
+    fn side(&mut self, parts: &Parts, edges: &[EdgeId], role: usize) -> usize {
+        let edges = edges.iter().map(|edge| &parts.edges[*edge]);
+        let mut operands: Vec<OperandId> = edges.map(|edge| [edge.left, edge.right][role]).collect();
+        operands.sort_unstable();
+        let id = *self.side_ids.entry(operands).or_insert_with_key(|operands| {
+            self.by_operand.entry(operands[operands.len() - 1]).or_default().push(self.sides.len());
+            self.sides.push(Side::new(parts, operands.clone()));
+            self.sides.len() - 1
+        });
+        self.sides[id].roles[role] = true;
+        id
+    }
+
+    /// The sides under which a tuple may have keys.
+    pub(super) fn sides_of<'a>(&'a self, tuple: &'a impl Keyed) -> impl Iterator<Item = &'a Side> {
+        tuple.operands().filter_map(|operand| self.by_operand.get(&operand)).flatten().map(|id| &self.sides[*id])
+    }
+}

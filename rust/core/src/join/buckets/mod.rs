@@ -1,0 +1,32 @@
+//! Joins partitioned into hash buckets, which run independently. See `docs/decisions/0033-joins-on-spark.md`.
+//!
+//! A [`Plan`] gives each query a partition key. [`route`] sends each tuple to the buckets of its key values, and a
+//! [`Bucket`] joins one batch of them with the ordinary [`State`](super::State). Earlier batches are in immutable
+//! [`Segment`]s, from which only the partners of new tuples are loaded.
+//!
+//! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, [`bucket_of`] and the
+//! choice of keys for chains are a stored format.
+
+mod bucket;
+mod group;
+mod hot;
+mod keys;
+mod plan;
+mod record;
+mod route;
+mod segment;
+mod shard;
+
+pub use bucket::{Batch, Bucket, Chunk, Summary};
+pub use plan::{Plan, Serial, serial_reason};
+pub use route::route;
+pub use segment::{Bytes, Segment};
+pub(super) use shard::Shard;
+
+type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
+type Set<K> = hashbrown::HashSet<K, foldhash::fast::FixedState>;
+
+/// The bucket of a hash, below `buckets`. The bucket with the number `buckets` runs the [`Serial`] joins.
+fn bucket_of(hash: u64, buckets: u32) -> u32 {
+    (hash % u64::from(buckets)) as u32
+}

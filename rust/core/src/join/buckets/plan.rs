@@ -1,0 +1,260 @@
+//! Where each subscription runs, by which key, and since when. Stored tuples rely on that, so each plan inherits it.
+
+use super::group::Group;
+use super::record::{self, PartNames, short};
+use super::segment::{Builder, Segment};
+use super::{Map, Set};
+use crate::index::bytes::{Malformed, Read, Reader, Writer};
+use crate::join::Population;
+use crate::join::names::Names;
+use crate::join::parts::EdgeId;
+use crate::join::query::Subscription;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use xxhash_rust::xxh3::xxh3_128;
+
+const MAGIC: &[u8; 8] = b"SDXPLAN1";
+
+/// Why a join runs in the one serial bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Serial {
+    /// A chain without a common key.
+    #[error("no compared value is the same in all its blocks")]
+    KeyChanges,
+    /// It needs the results of another join in the same batch.
+    #[error("it reads a stream that a join publishes")]
+    ReadsDerived,
+    /// Another join needs its results.
+    #[error("a join reads the stream that it publishes")]
+    IsRead,
+    /// Only where subscriptions change: state cannot move between buckets.
+    #[error("a join that is added later may read the stream that it publishes")]
+    MayBeRead,
+}
+
+/// The streams that joins publish, and those that they read by name.
+struct Streams<'p>(Set<&'p str>, Set<&'p str>);
+
+impl<'p> Streams<'p> {
+    fn of(population: &'p Population) -> Streams<'p> {
+        let all = || population.subscriptions().iter().map(|(_, subscription)| subscription);
+        let read = all().flat_map(|one| &one.reads).map(|stream| &**stream);
+        Streams(all().filter_map(|one| one.publish.as_deref()).collect(), read.collect())
+    }
+
+    fn reason(&self, subscription: &Subscription, has_key: bool) -> Option<Serial> {
+        if !has_key {
+            return Some(Serial::KeyChanges);
+        }
+        if subscription.reads.iter().any(|stream| self.0.contains(&**stream)) {
+            return Some(Serial::ReadsDerived);
+        }
+        Some(if self.1.contains(subscription.publish.as_deref()?) { Serial::IsRead } else { Serial::MayBeRead })
+    }
+}
+
+/// Why a new plan would not partition a subscription.
+pub fn serial_reason(population: &Population, subscription: &Subscription) -> Option<Serial> {
+    let has_key = subscription.steps.len() == 1 || chain_keys(population, subscription, u64::from).is_some();
+    Streams::of(population).reason(subscription, has_key)
+}
+
+/// For each step of a chain, one equality for each value that all blocks share; `None` if there is no such value.
+fn chain_keys(population: &Population, chain: &Subscription, name: impl Fn(EdgeId) -> u64) -> Option<Vec<Vec<EdgeId>>> {
+    fn find(parents: &[usize], mut at: usize) -> usize {
+        while parents[at] != at {
+            at = parents[at];
+        }
+        at
+    }
+    let parts = population.parts();
+    // Union-find over equalities: two are in one class if they compare the same variable.
+    let (mut equalities, mut parents, mut first_use) = (Vec::new(), Vec::new(), Map::default());
+    for (place, step) in chain.steps.iter().enumerate() {
+        for edge in &population.queries()[*step].key.edges {
+            let own = equalities.len();
+            equalities.push((place, *edge));
+            parents.push(own);
+            for (is_left, operand) in [(true, parts.edges[*edge].left), (false, parts.edges[*edge].right)] {
+                let operand = &parts.operands[operand];
+                let variable = (population.origin(place, is_left, operand.definition), operand.normal);
+                let (a, b) = (find(&parents, own), find(&parents, *first_use.entry(variable).or_insert(own)));
+                parents[a.max(b)] = a.min(b);
+            }
+        }
+    }
+    let mut classes: BTreeMap<usize, BTreeMap<usize, EdgeId>> = BTreeMap::new();
+    for (number, (place, edge)) in equalities.into_iter().enumerate() {
+        let chosen = classes.entry(find(&parents, number)).or_default().entry(place).or_insert(edge);
+        *chosen = std::cmp::min_by_key(*chosen, edge, |edge| name(*edge));
+    }
+    classes.retain(|_, class| class.len() == chain.steps.len());
+    let key = |place| classes.values().map(|class| class[&place]).collect();
+    (!classes.is_empty()).then(|| (0..chain.steps.len()).map(key).collect())
+}
+
+/// What a saved plan says of a subscription.
+struct Entry {
+    since: u64,
+    is_serial: bool,
+    /// The names of the equalities in its key, if it has two blocks.
+    key: Vec<u64>,
+}
+
+type Entries = BTreeMap<[u8; 16], Entry>;
+
+/// How the joins of one population are partitioned.
+#[derive(Debug)]
+pub struct Plan {
+    /// For [`Plan::new`], with this population or a later one.
+    pub saved: Vec<u8>,
+    /// The subscriptions in the serial bucket.
+    pub serial: Vec<(Arc<str>, Serial)>,
+    /// Those that were partitioned in the former plan, and so start from empty state.
+    pub restarted: Vec<Arc<str>>,
+    pub(super) version: u64,
+    pub(super) names: PartNames,
+    population: Arc<Population>,
+    groups: [Group; 2],
+    populations: [OnceLock<Population>; 2],
+}
+
+impl Plan {
+    /// Plans a population as the successor of a `former` plan. `may_change`: it may get a successor itself.
+    ///
+    /// # Errors
+    /// If `former` is not a saved plan.
+    pub fn new(population: Arc<Population>, former: Option<&[u8]>, may_change: bool) -> Read<Plan> {
+        let (former_version, former) = former.map(decode).transpose()?.unwrap_or_default();
+        let next_version = former_version.max(population.version()) + 1;
+        let mut version = former_version.max(population.version() + 1);
+        let mut names = Names::new(&population);
+        let edge_names: Map<EdgeId, u64> =
+            population.parts().edges.iter().map(|(id, _)| (id, short(names.edge(id)))).collect();
+        let streams = Streams::of(&population);
+        let (mut serial, mut restarted, mut placed) = (Vec::new(), Vec::new(), Vec::new());
+        for (_, subscription) in population.subscriptions().iter() {
+            let identity = identity(subscription);
+            let before = former.get(&identity);
+            let is_chain = subscription.steps.len() > 1;
+            let chain = is_chain.then(|| chain_keys(&population, subscription, |edge| edge_names[&edge])).flatten();
+            let reason = streams.reason(subscription, !is_chain || chain.is_some());
+            let reason = reason.filter(|reason| may_change || *reason != Serial::MayBeRead);
+            // A reader stays with its state when its publisher is gone.
+            let reason = reason.or(before.filter(|entry| entry.is_serial).map(|_| Serial::ReadsDerived));
+            serial.extend(reason.map(|reason| (subscription.id.clone(), reason)));
+            let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
+            let last = &population.queries()[subscription.last_step()].key;
+            if inherited.is_none() {
+                version = next_version;
+                restarted.extend(before.and(last.left).map(|_| subscription.id.clone()));
+            }
+            placed.push((inherited, last, subscription, identity, reason.is_some(), chain));
+        }
+        placed.sort_by_key(|(inherited, last, ..)| (inherited.is_none(), last.edges.len()));
+        let (mut groups, mut entries) = (<[Group; 2]>::default(), Entries::new());
+        for (inherited, last, subscription, identity, is_serial, chain) in placed {
+            let group = &mut groups[usize::from(is_serial)];
+            let mut key = Vec::new();
+            let keys = if subscription.steps.len() == 1 && last.left.is_some() {
+                let named = |entry: &Entry| -> Read<Vec<EdgeId>> {
+                    let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&edge_names[edge]));
+                    Some(edges.collect::<Vec<_>>())
+                        .filter(|edges| edges.len() == entry.key.len())
+                        .ok_or(Malformed("the saved join plan has a key that its subscription lacks"))
+                };
+                let edges = group.choose(subscription.last_step(), last, inherited.map(named).transpose()?);
+                key.extend(edges.iter().map(|edge| edge_names[edge]));
+                key.sort_unstable();
+                vec![edges]
+            } else {
+                let all = subscription.steps.iter().map(|step| population.queries()[*step].key.edges.to_vec());
+                chain.filter(|_| !is_serial).unwrap_or_else(|| all.collect())
+            };
+            let since = inherited.map_or(version, |entry| entry.since);
+            group.add(&population, subscription, since, &keys);
+            entries.insert(identity, Entry { since, is_serial, key });
+        }
+        Ok(Plan {
+            saved: encode(version, &entries),
+            serial,
+            restarted,
+            version,
+            names: PartNames::new(population.parts(), &mut names),
+            population: population.clone(),
+            groups,
+            populations: Default::default(),
+        })
+    }
+
+    /// The population that was planned.
+    pub fn population(&self) -> &Population {
+        &self.population
+    }
+
+    pub(super) fn group(&self, is_serial: bool) -> &Group {
+        &self.groups[usize::from(is_serial)]
+    }
+
+    /// The population as a bucket sees it: subscriptions that run elsewhere are newer than every tuple.
+    pub(super) fn population_of(&self, is_serial: bool) -> &Population {
+        self.populations[usize::from(is_serial)].get_or_init(|| {
+            let (mut population, members) = ((*self.population).clone(), &self.group(is_serial).members);
+            population.adopt(self.version - 1, |one| Some(members.get(&one.id).copied().unwrap_or(u64::MAX)));
+            population
+        })
+    }
+
+    /// Merges segments of one bucket, without what has expired or lost its subscriptions; `None` if nothing is left.
+    pub fn merge(&self, is_serial: bool, watermark: i64, segments: &[Segment]) -> Option<Vec<u8>> {
+        let mut builder = Builder::default();
+        for segment in segments {
+            builder.copy(segment, |record| record::is_live(self, is_serial, watermark, record));
+        }
+        builder.finish()
+    }
+
+    /// The share of a segment's bytes that [`Plan::merge`] would keep, estimated from a sample.
+    pub fn live_share(&self, is_serial: bool, watermark: i64, segment: &Segment) -> f64 {
+        let live = segment.sample().filter(|record| record::is_live(self, is_serial, watermark, record));
+        live.map(<[u8]>::len).sum::<usize>() as f64 / segment.sample().map(<[u8]>::len).sum::<usize>().max(1) as f64
+    }
+}
+
+fn identity(subscription: &Subscription) -> [u8; 16] {
+    let mut writer = Writer::default();
+    writer.block(subscription.id.as_bytes());
+    writer.block(subscription.query.as_bytes());
+    writer.option(subscription.stream.as_deref().map(str::as_bytes), Writer::block);
+    for (prefix, uri) in subscription.namespaces.iter() {
+        writer.block(prefix.as_bytes());
+        writer.block(uri.as_bytes());
+    }
+    xxh3_128(&writer.bytes).to_le_bytes()
+}
+
+fn encode(version: u64, entries: &Entries) -> Vec<u8> {
+    let mut writer = Writer { bytes: MAGIC.to_vec() };
+    writer.large(version);
+    writer.length(entries.len());
+    for (identity, entry) in entries {
+        writer.bytes.extend(identity);
+        writer.large(entry.since);
+        writer.bytes.push(u8::from(entry.is_serial));
+        writer.length(entry.key.len());
+        entry.key.iter().for_each(|name| writer.large(*name));
+    }
+    writer.bytes
+}
+
+fn decode(bytes: &[u8]) -> Read<(u64, Entries)> {
+    const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
+    let mut reader = Reader::new(bytes.strip_prefix(MAGIC).ok_or(FOREIGN)?);
+    let version = reader.large()?;
+    let entries = reader.list(|reader| {
+        let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;
+        let (since, is_serial) = (reader.large()?, reader.take(1)?[0] != 0);
+        Ok((identity, Entry { since, is_serial, key: reader.list(Reader::large)? }))
+    })?;
+    Ok((version, entries.into_iter().collect()))
+}

@@ -1,0 +1,143 @@
+//! The records of segments: tuples, and the documents that were seen. They name parts, so any generation reads them.
+//!
+//! A record starts with the last watermark at which it is needed, the name of its source, and its plan's version.
+
+use super::Map;
+use super::plan::Plan;
+use crate::index::bytes::{Read, Reader, Writer};
+use crate::join::names::{Name, Names};
+use crate::join::parts::Parts;
+use crate::join::saved::{read_text, write_text};
+use crate::join::state::name_hash;
+use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
+use crate::join::witnesses::Binding;
+use crate::join::{Population, State};
+use smallvec::SmallVec;
+
+/// In place of a source's name: the record only marks a document as seen.
+const SEEN: u64 = 0;
+
+/// The first 64 bits of a name; never [`SEEN`].
+pub(super) fn short(name: Name) -> u64 {
+    word(&name, 0).max(1)
+}
+
+/// The little-endian 64-bit word with this index.
+pub(super) fn word(bytes: &[u8], index: usize) -> u64 {
+    u64::from_le_bytes(bytes.as_chunks().0[index])
+}
+
+#[derive(Debug)]
+struct Table {
+    names: Map<u32, u64>,
+    ids: Map<u64, u32>,
+}
+
+impl Table {
+    fn new(named: impl Iterator<Item = (u32, Name)>) -> Table {
+        let names: Map<u32, u64> = named.map(|(id, name)| (id, short(name))).collect();
+        Table { ids: names.iter().map(|(id, name)| (*name, *id)).collect(), names }
+    }
+}
+
+/// The names of a population's parts, and the reverse.
+#[derive(Debug)]
+pub(super) struct PartNames {
+    sources: Table,
+    definitions: Table,
+    operands: Table,
+}
+
+impl PartNames {
+    pub(super) fn new(parts: &Parts, names: &mut Names<'_>) -> PartNames {
+        PartNames {
+            sources: Table::new(parts.sources.iter().map(|(id, _)| (id, names.source(id)))),
+            definitions: Table::new(parts.definitions.iter().map(|(id, _)| (id, names.definition(id)))),
+            operands: Table::new(parts.operands.iter().map(|(id, _)| (id, names.operand(id)))),
+        }
+    }
+}
+
+pub(super) fn until(record: &[u8]) -> i64 {
+    word(record, 0).cast_signed()
+}
+
+pub(super) fn is_tuple(record: &[u8]) -> bool {
+    word(record, 1) != SEEN
+}
+
+/// Whether a record can still affect an answer.
+pub(super) fn is_live(plan: &Plan, is_serial: bool, watermark: i64, record: &[u8]) -> bool {
+    let since = || plan.group(is_serial).sources.get(plan.names.sources.ids.get(&word(record, 1))?);
+    until(record) >= watermark && (!is_tuple(record) || since().is_some_and(|since| *since <= word(record, 2)))
+}
+
+/// What identifies a document, which orders documents too: timestamp, stream and id.
+pub(super) type Identity<'a> = (i64, Option<&'a str>, &'a str);
+
+pub(super) fn write_identity(writer: &mut Writer, (time, stream, id): Identity<'_>) {
+    writer.signed(time);
+    writer.option(stream.map(str::as_bytes), Writer::block);
+    writer.block(id.as_bytes());
+}
+
+pub(super) fn read_identity<'a>(reader: &mut Reader<'a>) -> Read<Identity<'a>> {
+    Ok((reader.signed()?, reader.option(Reader::text)?, reader.text()?))
+}
+
+pub(super) fn seen(document: Identity<'_>) -> Vec<u8> {
+    let mut writer = Writer { bytes: Vec::with_capacity(96) };
+    writer.signed(document.0);
+    writer.large(SEEN);
+    write_identity(&mut writer, document);
+    writer.bytes
+}
+
+pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State, tuple: &Tuple, until: i64) {
+    writer.signed(until);
+    writer.large(names.sources.names[&tuple.source]);
+    writer.large(tuple.version);
+    writer.small(tuple.parts.len() as u32);
+    for part in &tuple.parts {
+        let document = &state.documents[part.document];
+        write_identity(writer, (document.time, document.stream.as_deref(), &document.id));
+        writer.small(part.root);
+        writer.option(part.text.as_ref(), write_text);
+    }
+    writer.length(tuple.bindings.len());
+    for binding in &tuple.bindings {
+        writer.large(names.definitions.names[&binding.definition]);
+        writer.small(binding.parent);
+        writer.small(binding.node);
+    }
+    for cell in &tuple.cells {
+        writer.large(names.operands.names[&cell.operand]);
+        writer.small(cell.binding);
+        writer.block(state.values.key(cell.value));
+    }
+}
+
+/// Makes a tuple of a live record.
+pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Population, state: &mut State) -> Read<Tuple> {
+    let mut reader = Reader::new(record);
+    let (_until, source, version) = (reader.signed()?, names.sources.ids[&reader.large()?], reader.large()?);
+    let (mut parts, mut latest) = (SmallVec::new(), i64::MIN);
+    for _ in 0..reader.small()? {
+        let (time, stream, id) = read_identity(&mut reader)?;
+        let (root, text) = (reader.small()?, reader.option(read_text)?);
+        parts.push(Part { document: state.find_or_enter(stream, id, time), root, text, name: name_hash(stream, id) });
+        latest = latest.max(time);
+    }
+    let bindings = reader.list(|reader| {
+        let definition = names.definitions.ids.get(&reader.large()?).copied().unwrap_or(u32::MAX);
+        Ok(Binding { definition, parent: reader.small()?, node: reader.small()? })
+    })?;
+    let mut cells = Vec::with_capacity(1);
+    while !reader.is_empty() {
+        let (name, binding, key) = (reader.large()?, reader.small()?, reader.block()?);
+        if let Some(&operand) = names.operands.ids.get(&name) {
+            cells.push(Cell { operand, binding, value: state.values.acquire_key(key), place: NOT_POSTED });
+        }
+    }
+    Ok(state.restored(population, source, version, latest, parts, bindings, cells))
+}

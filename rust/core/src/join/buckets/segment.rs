@@ -1,0 +1,173 @@
+//! Immutable files of records, with a hash index and a Bloom filter; a miss reads one word.
+//!
+//! In 64-bit words: the magic, the records (each after its length in bytes, padded at the end), the sorted pairs of key
+//! and record offset, for each *slot* (a range of keys) its first pair, the number of pairs, a filter word for each
+//! slot, and the [`FOOTER`].
+
+use super::record::{self, word};
+use crate::index::bytes::{Malformed, Read, Writer};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+const MAGIC: &[u8; 8] = b"SDXSEGM1";
+/// Bytes of: pairs, tuples, the last watermark that needs a record, the latest seen document.
+const FOOTER: usize = 32;
+const KEYS_PER_SLOT: usize = 4;
+const SAMPLE: usize = 64;
+
+/// Shared bytes, typically of a memory-mapped file.
+pub type Bytes = Arc<dyn AsRef<[u8]> + Send + Sync>;
+
+fn slot_of(key: u64, slots: usize) -> usize {
+    ((u128::from(key) * slots as u128) >> 64) as usize
+}
+
+fn filter_bits(key: u64) -> u64 {
+    (0..5).fold(0, |bits, field| bits | 1 << (key >> (6 * field) & 63))
+}
+
+/// A segment of one bucket's state.
+#[derive(Clone)]
+pub struct Segment {
+    bytes: Bytes,
+    slots: usize,
+    pairs_at: usize,
+    starts_at: usize,
+    filter_at: usize,
+    /// The number of tuples.
+    pub tuples: u64,
+    /// The last watermark at which any record is needed.
+    pub until: i64,
+    pub(super) latest_seen: i64,
+}
+
+impl std::fmt::Debug for Segment {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "Segment({} tuples)", self.tuples)
+    }
+}
+
+impl Segment {
+    /// Opens a segment without reading it; compare [`Segment::checksum`] after a transfer.
+    ///
+    /// # Errors
+    /// If it has another format.
+    pub fn new(bytes: Bytes) -> Read<Segment> {
+        const FOREIGN: Malformed = Malformed("a segment of join state is damaged, or from a newer release of Sardonyx");
+        let all = (*bytes).as_ref();
+        let end = all.len().checked_sub(FOOTER).filter(|_| all.starts_with(MAGIC)).ok_or(FOREIGN)?;
+        let [pairs, tuples, until, latest_seen] = [0, 1, 2, 3].map(|index| word(&all[end..], index));
+        let pairs = usize::try_from(pairs).ok().filter(|pairs| (1..end).contains(pairs)).ok_or(FOREIGN)?;
+        let slots = pairs.div_ceil(KEYS_PER_SLOT);
+        let pairs_at = end.checked_sub(16 * (pairs + slots) + 8).ok_or(FOREIGN)?;
+        let (starts_at, filter_at) = (pairs_at + 16 * pairs, end - 8 * slots);
+        let (until, latest_seen) = (until.cast_signed(), latest_seen.cast_signed());
+        Ok(Segment { bytes, slots, pairs_at, starts_at, filter_at, tuples, until, latest_seen })
+    }
+
+    /// XXH3-128 of all bytes.
+    pub fn checksum(&self) -> u128 {
+        xxh3_128(self.bytes())
+    }
+
+    fn bytes(&self) -> &[u8] {
+        (*self.bytes).as_ref()
+    }
+
+    fn pairs(&self) -> &[[u8; 16]] {
+        self.bytes()[self.pairs_at..self.starts_at].as_chunks().0
+    }
+
+    /// The offsets of the records with a key.
+    pub(super) fn find(&self, key: u64) -> impl Iterator<Item = usize> {
+        let (bytes, slot, bits) = (self.bytes(), slot_of(key, self.slots), filter_bits(key));
+        let mut pairs: &[[u8; 16]] = &[];
+        if word(&bytes[self.filter_at..], slot) & bits == bits {
+            let [from, to] = [slot, slot + 1].map(|slot| word(&bytes[self.starts_at..], slot) as usize);
+            pairs = &self.pairs()[from..to];
+            pairs = &pairs[pairs.partition_point(|pair| word(pair, 0) < key)..];
+        }
+        pairs.iter().take_while(move |pair| word(*pair, 0) == key).map(|pair| word(pair, 1) as usize)
+    }
+
+    /// The offset of each record, once for each of its keys.
+    pub(super) fn offsets(&self) -> impl Iterator<Item = usize> {
+        self.pairs().iter().map(|pair| word(pair, 1) as usize)
+    }
+
+    pub(super) fn record(&self, offset: usize) -> &[u8] {
+        let (length, rest) = self.bytes()[offset..].split_at(8);
+        &rest[..word(length, 0) as usize]
+    }
+
+    pub(super) fn sample(&self) -> impl Iterator<Item = &[u8]> {
+        let pairs = self.pairs();
+        pairs.iter().step_by(pairs.len().div_ceil(SAMPLE)).map(|pair| self.record(word(pair, 1) as usize))
+    }
+}
+
+pub(super) struct Builder {
+    writer: Writer,
+    pairs: Vec<(u64, usize)>,
+    tuples: u64,
+    until: i64,
+    latest_seen: i64,
+}
+
+impl Default for Builder {
+    fn default() -> Builder {
+        let writer = Writer { bytes: MAGIC.to_vec() };
+        Builder { writer, pairs: Vec::new(), tuples: 0, until: i64::MIN, latest_seen: i64::MIN }
+    }
+}
+
+impl Builder {
+    pub(super) fn add(&mut self, keys: impl IntoIterator<Item = u64>, record: &[u8]) {
+        self.pairs.extend(keys.into_iter().map(|key| (key, self.writer.bytes.len())));
+        self.writer.block(record);
+        self.until = self.until.max(record::until(record));
+        if record::is_tuple(record) {
+            self.tuples += 1;
+        } else {
+            self.latest_seen = self.latest_seen.max(record::until(record));
+        }
+    }
+
+    pub(super) fn copy(&mut self, segment: &Segment, is_wanted: impl Fn(&[u8]) -> bool) {
+        let mut pairs: Vec<(u64, u64)> = segment.pairs().iter().map(|pair| (word(pair, 1), word(pair, 0))).collect();
+        pairs.sort_unstable();
+        for run in pairs.chunk_by(|a, b| a.0 == b.0) {
+            let record = segment.record(run[0].0 as usize);
+            if is_wanted(record) {
+                self.add(run.iter().map(|(_, key)| *key), record);
+            }
+        }
+    }
+
+    /// The segment; `None` without records.
+    pub(super) fn finish(self) -> Option<Vec<u8>> {
+        let Builder { mut writer, mut pairs, tuples, until, latest_seen } = self;
+        if pairs.is_empty() {
+            return None;
+        }
+        pairs.sort_unstable();
+        pairs.dedup();
+        let slots = pairs.len().div_ceil(KEYS_PER_SLOT);
+        let (mut counts, mut filter) = (vec![0; slots + 1], vec![0; slots]);
+        writer.bytes.resize(writer.bytes.len().next_multiple_of(8), 0);
+        for (key, offset) in &pairs {
+            writer.large(*key);
+            writer.length(*offset);
+            counts[slot_of(*key, slots)] += 1;
+            filter[slot_of(*key, slots)] |= filter_bits(*key);
+        }
+        let mut start = 0;
+        for count in counts {
+            writer.length(start);
+            start += count;
+        }
+        let footer = [pairs.len() as u64, tuples, until.cast_unsigned(), latest_seen.cast_unsigned()];
+        filter.into_iter().chain(footer).for_each(|word| writer.large(word));
+        Some(writer.bytes)
+    }
+}

@@ -1,0 +1,191 @@
+//! Joins in hash buckets, for Spark's executors.
+
+use crate::arrow::{Batches, Chunks, to_pyarrow};
+use crate::errors::{Failed, arrow_error, malformed, work};
+use crate::index::Index;
+use crate::joins::{JoinState, WitnessRows, outcome_dict, outcome_tables};
+use crate::matches::ErrorTable;
+use arrow_array::cast::AsArray;
+use arrow_array::types::UInt8Type;
+use arrow_array::{Array, StringArray, UInt8Array};
+use arrow_pyarrow::ToPyArrow;
+use pyo3::exceptions::{PyTypeError, PyValueError};
+use pyo3::prelude::*;
+use pyo3::pybacked::PyBackedBytes;
+use pyo3::types::PyDict;
+use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Plan, Segment, route};
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+/// The bytes of a `uint8` array, without a copy.
+fn shared(Chunks(chunks): Chunks) -> PyResult<Bytes> {
+    let array = chunks.first().filter(|_| chunks.len() == 1).and_then(|array| array.as_primitive_opt::<UInt8Type>());
+    Ok(Arc::new(array.ok_or_else(|| PyTypeError::new_err("expected one uint8 array"))?.values().clone()))
+}
+
+/// Bytes as a `pyarrow.Buffer`, without a copy.
+fn buffer(py: Python<'_>, bytes: Option<Vec<u8>>) -> PyResult<Option<Bound<'_, PyAny>>> {
+    bytes
+        .map(|bytes| UInt8Array::from(bytes).to_data().to_pyarrow(py)?.call_method0("buffers")?.get_item(1))
+        .transpose()
+}
+
+fn segments_of(segments: &[Py<JoinSegment>]) -> Vec<Segment> {
+    segments.iter().map(|segment| segment.get().0.clone()).collect()
+}
+
+/// An immutable part of one bucket's state.
+#[pyclass(frozen, module = "sardonyx._core")]
+#[derive(Debug)]
+pub(crate) struct JoinSegment(Segment);
+
+#[pymethods]
+impl JoinSegment {
+    #[new]
+    fn new(py: Python<'_>, content: Chunks) -> PyResult<JoinSegment> {
+        let bytes = shared(content)?;
+        work(py, || Segment::new(bytes).map(JoinSegment).map_err(malformed))
+    }
+
+    #[getter]
+    fn units(&self) -> u64 {
+        self.0.tuples
+    }
+
+    #[getter]
+    fn until_us(&self) -> i64 {
+        self.0.until
+    }
+
+    fn checksum(&self, py: Python<'_>) -> String {
+        format!("{:032x}", py.detach(|| self.0.checksum()))
+    }
+}
+
+/// How the joins of an index are partitioned.
+#[pyclass(frozen, module = "sardonyx._core")]
+#[derive(Debug)]
+pub(crate) struct JoinPlan {
+    plan: Arc<Plan>,
+    output_bytes: u64,
+}
+
+#[pymethods]
+impl JoinPlan {
+    #[new]
+    fn new(py: Python<'_>, index: &Index, former: Option<PyBackedBytes>, may_change: bool) -> PyResult<JoinPlan> {
+        work(py, || {
+            let plan = Plan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change);
+            Ok(JoinPlan { plan: Arc::new(plan.map_err(malformed)?), output_bytes: index.output_bytes() })
+        })
+    }
+
+    #[getter]
+    fn saved(&self) -> &[u8] {
+        &self.plan.saved
+    }
+
+    #[getter]
+    fn serial(&self) -> Vec<(&str, String)> {
+        self.plan.serial.iter().map(|(id, reason)| (&**id, reason.to_string())).collect()
+    }
+
+    #[getter]
+    fn restarted(&self) -> Vec<&str> {
+        self.plan.restarted.iter().map(|id| &**id).collect()
+    }
+
+    fn route<'py>(
+        &self,
+        py: Python<'py>,
+        settings: &JoinState,
+        table: Batches,
+        buckets: NonZeroU32,
+        arrival_us: i64,
+    ) -> PyResult<(Vec<Vec<u8>>, Bound<'py, PyAny>)> {
+        let rows = table.0.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
+        let (parcels, errors) = work(py, || {
+            let messages = rows.iter().flat_map(|rows| rows.messages(self.plan.population(), arrival_us));
+            let routed = route(&self.plan, &settings.session.settings(), buckets.get(), messages);
+            let ((parcels, refused), mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
+            refused.iter().for_each(|(number, refusal)| errors.add(*number, None, &refusal.into()));
+            Ok((parcels, errors.finish().map_err(arrow_error)?))
+        })?;
+        Ok((parcels, errors.to_pyarrow(py)?))
+    }
+
+    #[allow(clippy::too_many_arguments)] // they are Python's
+    fn bucket(
+        &self,
+        py: Python<'_>,
+        settings: &JoinState,
+        parcels: Chunks,
+        number: u32,
+        buckets: NonZeroU32,
+        arrival_us: i64,
+        clock_us: Option<i64>,
+        segments: Option<Vec<Py<JoinSegment>>>,
+    ) -> PyResult<JoinBucket> {
+        let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
+        let (buckets, output_bytes) = (buckets.get(), self.output_bytes);
+        let batch = Batch { number, buckets, arrival: arrival_us, output_bytes, clock: clock_us, segments };
+        let bucket = || Bucket::new(self.plan.clone(), settings.session.settings(), batch, parcels).map_err(malformed);
+        Ok(JoinBucket(Some(work(py, bucket)?)))
+    }
+
+    fn merge<'py>(
+        &self,
+        py: Python<'py>,
+        segments: Vec<Py<JoinSegment>>,
+        is_serial: bool,
+        watermark_us: i64,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        buffer(py, work(py, || Ok(self.plan.merge(is_serial, watermark_us, &segments_of(&segments))))?)
+    }
+
+    fn live_share(&self, py: Python<'_>, segment: &JoinSegment, is_serial: bool, watermark_us: i64) -> PyResult<f64> {
+        work(py, || Ok(self.plan.live_share(is_serial, watermark_us, &segment.0)))
+    }
+}
+
+/// One batch in one bucket.
+#[pyclass(module = "sardonyx._core")]
+#[derive(Debug)]
+pub(crate) struct JoinBucket(Option<Bucket>);
+
+fn finished() -> Failed {
+    PyValueError::new_err("the bucket is finished").into()
+}
+
+#[pymethods]
+impl JoinBucket {
+    fn next_chunk<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
+        let chunk = work(py, || {
+            let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk().map_err(malformed)? else {
+                return Ok(None);
+            };
+            let tables = |outcome| outcome_tables(outcome, ErrorTable::default());
+            Ok(Some((StringArray::from_iter_values(chunk.ids), tables(chunk.unique)?, tables(chunk.repeated)?)))
+        })?;
+        let Some((ids, unique, repeated)) = chunk else { return Ok(None) };
+        let dict = PyDict::new(py);
+        dict.set_item("document_ids", to_pyarrow(py, &ids)?)?;
+        dict.set_item("unique", outcome_dict(py, unique.0, unique.1)?)?;
+        dict.set_item("repeated", outcome_dict(py, repeated.0, repeated.1)?)?;
+        Ok(Some(dict))
+    }
+
+    fn finish<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        let summary = work(py, || Ok(self.0.take().ok_or_else(finished)?.finish()))?;
+        let dict = PyDict::new(py);
+        dict.set_item("segment", buffer(py, summary.segment)?)?;
+        dict.set_item("clock_us", summary.clock)?;
+        dict.set_item("documents", summary.documents)?;
+        dict.set_item("late_documents", summary.late)?;
+        dict.set_item("repetitions", summary.repetitions)?;
+        dict.set_item("units", summary.tuples)?;
+        dict.set_item("loaded_units", summary.loaded)?;
+        dict.set_item("hot_keys", summary.hot_keys)?;
+        Ok(dict)
+    }
+}
