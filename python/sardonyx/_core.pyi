@@ -14,6 +14,9 @@ from sardonyx.model import Namespaces
 __all__ = [
     "Document",
     "Index",
+    "JoinBucket",
+    "JoinPlan",
+    "JoinSegment",
     "JoinState",
     "PathSet",
     "Projection",
@@ -307,6 +310,61 @@ class View:
     @property
     def joins(self) -> int:
         """How many joins there are."""
+
+@final
+class JoinSegment:
+    """An immutable part of one bucket's state, in a uint8 array. Raises `IndexFormatError` for another format."""
+
+    def __new__(cls, content: Any) -> JoinSegment: ...
+    @property
+    def units(self) -> int:
+        """How many units it holds."""
+    @property
+    def until_us(self) -> int:
+        """The last watermark at which it is needed."""
+    def checksum(self) -> str:
+        """XXH3-128 of the content."""
+
+@final
+class JoinPlan:
+    """How the joins of an index are partitioned, after a `former` plan. `settings` are empty states. Thread-safe."""
+
+    def __new__(cls, index: Index, former: bytes | None, may_change: bool) -> JoinPlan: ...
+    @property
+    def saved(self) -> bytes:
+        """The plan, as `former` for this index or the next."""
+    @property
+    def serial(self) -> list[tuple[str, str]]:
+        """The joins in the serial bucket, with reasons."""
+    @property
+    def restarted(self) -> list[str]:
+        """Those that the former plan partitioned, and that start from empty state."""
+    def route(self, settings: JoinState, table: Any, buckets: int, arrival_us: int) -> tuple[list[bytes], Any]:
+        """From a table of witnesses, a parcel for each bucket and the serial one; and refused documents."""
+    def bucket(
+        self,
+        settings: JoinState,
+        parcels: Any,
+        number: int,
+        buckets: int,
+        arrival_us: int,
+        clock_us: int | None,
+        segments: list[JoinSegment] | None,
+    ) -> JoinBucket:
+        """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table."""
+    def merge(self, segments: list[JoinSegment], is_serial: bool, watermark_us: int) -> Any:
+        """One segment with what is still needed of these, if anything."""
+    def live_share(self, segment: JoinSegment, is_serial: bool, watermark_us: int) -> float:
+        """An estimate of the share that `merge` would keep."""
+
+@final
+class JoinBucket:
+    """One batch in one bucket. Not thread-safe."""
+
+    def next_chunk(self) -> dict[str, Any] | None:
+        """Join more documents: `document_ids`, and `unique` and `repeated` as `JoinState.hear` gives them."""
+    def finish(self) -> dict[str, Any]:
+        """The new `segment`, `clock_us`, `hot_keys` and counters."""
 
 @final
 class JoinState:

@@ -65,6 +65,8 @@ class Explanation(OldExplanation):
     """Why it could not be evaluated."""
     hints: tuple[str, ...] = ()
     """Look-alike characters that may be why it does not match, such as a no-break space or unnormalised Unicode."""
+    serial: str | None = None
+    """Where and why Spark runs this join in one task; `None` if it is spread over the executors."""
 
     @classmethod
     def of_filter(
@@ -124,7 +126,12 @@ class Explanation(OldExplanation):
         parts = tuple(Part(**line) for line in said["lines"])
         query, joined = said["query"], bool(said["joined"])
         hints = () if joined else explain_miss(query, subscription.language)
-        return cls(subscription.subscription_id, subscription.language, query, joined, parts, hints=hints)
+        serial = None
+        if said.get("serial"):
+            serial = f"one task in {'tables and ' if said['serial_in_tables'] else ''}streams, because {said['serial']}"
+        return cls(
+            subscription.subscription_id, subscription.language, query, joined, parts, hints=hints, serial=serial
+        )
 
     def __rich__(self) -> RenderableType:
         """Verdict, the query with its parts as a tree, how the index finds it, and the result."""
@@ -141,6 +148,8 @@ class Explanation(OldExplanation):
             _tree(self.query, self.parts),
         ]
         lines += [Text.assemble(("hint ", "dim"), (printable(hint), "yellow")) for hint in self.hints]
+        if self.serial is not None:
+            lines.append(Text.assemble(("on Spark ", "dim"), self.serial))
         if self.language != "xscl":
             found_by = " or ".join(map(printable, self.found_by)) or "nothing: it is tried on every document"
             lines.append(Text.assemble(("found by ", "dim"), found_by))

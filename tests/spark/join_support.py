@@ -25,7 +25,7 @@ from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins import state as join_state
-from sardonyx.spark.joins.batch import joined_rows
+from sardonyx.spark.joins.rows import joined_rows
 from sardonyx.spark.joins.state import DurableJoins, oldest_batch
 from sardonyx.spark.schemas import JOINED, arrow_type
 from sardonyx.spark.worker import IndexReference
@@ -161,7 +161,9 @@ class Driver:
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})
         assert pc.sum(pc.list_value_length(rows["errors"])).as_py() == 0
         engine, witnesses, said = self.joins.join(number, generation, self.now_us, rows)
-        self.told.rows[number] = pa.Table.from_batches(joined_rows(engine, witnesses, said, NotificationIds()))
+        self.told.rows[number] = pa.Table.from_batches(
+            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, NotificationIds())
+        )
         self.told.repetitions[number] = said["repetitions"]
         unpin(self.checkpoint, oldest_batch(self.checkpoint) or 0)
 

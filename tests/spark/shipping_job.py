@@ -22,7 +22,7 @@ from sardonyx import Broker, Limits
 from sardonyx.generations import clean, current, publish_generation
 from sardonyx.spark import match_each_batch
 from sardonyx.spark.column import shipping
-from sardonyx.spark.column.slot import IndexSlot
+from sardonyx.spark.column.slot import Slot
 
 
 def disk_use(least: int) -> Counter[str]:
@@ -40,7 +40,7 @@ def disk_use(least: int) -> Counter[str]:
 def main(master: str, changes: int, settings: dict[str, str]) -> None:
     shipping.RETIRED_INDEXES = int(settings.pop("retired", shipping.RETIRED_INDEXES))
     spark = SparkSession.builder.master(master).config(map=settings).getOrCreate()
-    broker, slot, done, batches = Broker(), IndexSlot(), threading.Event(), []
+    broker, slot, done, batches = Broker(), Slot(), threading.Event(), []
     broker.register_many((f"idle{number}", f"/b[c = {number}]") for number in range(3000))
 
     def change(number: int) -> None:
@@ -55,7 +55,7 @@ def main(master: str, changes: int, settings: dict[str, str]) -> None:
             killed.touch()
             executor = Path(f"/proc/{os.getppid()}/stat").read_text().rpartition(")")[2].split()[1]
             os.kill(int(executor), signal.SIGKILL)
-        return slot.reference().index().content_hash
+        return slot.value().index().content_hash
 
     def write(matched, batch_id: int) -> None:
         rows = matched.select("seen", "matches.notifications.subscription_id").collect()
@@ -67,7 +67,8 @@ def main(master: str, changes: int, settings: dict[str, str]) -> None:
         if batch_id > changes:
             done.set()
             return
-        slot.fill(shipping.ShippedIndex(current("generations"), Limits(), transient=True))
+        index = shipping.ShippedIndex(current("generations"), Limits(), transient=True)
+        slot.fill(index.reference())
         each(batch, batch_id)
 
     change(0)

@@ -62,7 +62,7 @@ def test_grouped_rows_of_joins_are_the_plain_ones(spark, monkeypatch):
     plain = join(shipping(spark, "x" * 100, "KLM"), population, **COLUMNS).collect()
     monkeypatch.setattr(joined_frame, "OUTPUT_BYTES", 2000)
     monkeypatch.setattr(joined_frame, "GROUP_ROWS", 2)
-    grouped = join(shipping(spark, "x" * 100, "KLM"), population, **COLUMNS)
+    grouped = join(shipping(spark, "x" * 100, "KLM"), population, joins_on="driver", **COLUMNS)
     assert "inline" in grouped._jdf.queryExecution().toString()
     assert sorted(map(repr, grouped.collect())) == sorted(map(repr, plain))
 

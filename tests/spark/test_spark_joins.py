@@ -94,7 +94,8 @@ def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, 
     assert len(set(outcome.ids)) == len(outcome.ids)
 
 
-def test_random_scenarios_over_a_dataframe_are_as_defined(spark, monkeypatch):
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_random_scenarios_over_a_dataframe_are_as_defined(spark, monkeypatch, joins_on):
     """All documents in any order, in many chunks: nothing is late, and what is registered at the end always was."""
     made, _ = _scenarios()
     before = [action for action in made.actions if not action.messages]
@@ -106,7 +107,9 @@ def test_random_scenarios_over_a_dataframe_are_as_defined(spark, monkeypatch):
     monkeypatch.setattr(joining, "CHUNK_DOCUMENTS", 100)
     documents = documents_of(sorted(made.messages, key=lambda message: message.xml))
     frame = spark.createDataFrame(pa.Table.from_batches([documents]))
-    results = join(frame, broker, joins=JoinSettings(lateness=timedelta(seconds=5)), **COLUMNS).toArrow()
+    results = join(
+        frame, broker, joins_on=joins_on, joins=JoinSettings(lateness=timedelta(seconds=5)), **COLUMNS
+    ).toArrow()
     outcome = Told({0: results}, {0: told.repetitions[0]}).outcome()
     outcome.refused = refused
     assert told.difference(outcome) is None

@@ -8,7 +8,6 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from tests.support.storage import Crash, MemoryFileSystem, crash, lose_local_disk
 
 from sardonyx import Broker
 from sardonyx.errors import GenerationError
@@ -17,6 +16,7 @@ from sardonyx.inputs.entities import Entities
 from sardonyx.system.storage import open_folder
 from sardonyx.system.storage.copies import KEPT_COPIES
 from sardonyx.system.storage.mirror import Mirror, copy_dtd
+from tests.support.storage import Crash, MemoryFileSystem, crash, lose_local_disk
 
 URI, CHECKPOINT = "memory://lake/folder", "memory://lake/checkpoint"
 

@@ -102,6 +102,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     is_flag=True,
     help="Continue although the checkpoint lacks its pins or join state, or is new or outdated for a Delta table.",
 )
+@click.option(
+    "--joins-on",
+    type=click.Choice(["driver", "executors"]),
+    help="Where joins run. A stream continues as it began.  [default: executors; driver for a stream]",
+)
 @click.option("--cores", type=click.IntRange(1), help="Tasks at once, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="What became of each batch, as JSON lines on standard output.")
 @click.pass_context
@@ -176,8 +181,8 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
             if "options" in own:
                 own["options"] = {**(of_file.get("options") or {}), **own["options"]}
             settings[part] = {**of_file, **own}
-    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "cores"):
-        if given[name] is not None:
+    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "cores"):
+        if given.get(name) is not None:
             settings[name] = given[name]
     if given.get("allow_state_loss"):
         settings["allow_state_loss"] = True
@@ -226,7 +231,8 @@ def described(batch: BatchReport) -> str:
         watermark = ""
         with suppress(OverflowError, TypeError):
             watermark = f", watermark {from_microseconds(batch.joins['watermark_us']):%Y-%m-%d %H:%M:%S}"
-        kept = common.counted(batch.joins["join_state_documents"], "document")
+        what = "document" if "join_state_documents" in batch.joins else "unit"
+        kept = common.counted(batch.joins[f"join_state_{what}s"], what)
         line += f"; joins keep {kept}, {batch.joins['join_state_bytes'] / 1e6:,.1f} MB{watermark}"
     return line
 

@@ -1,8 +1,8 @@
-"""A changing index for functions of a streaming plan, whose closures are fixed when the query starts.
+"""A changing value for functions of a streaming plan, whose closures are fixed when the query starts.
 
 In the JVM each Python function has a mutable list of broadcasts, which is serialised anew with every stage. Replacing
 an entry before a micro-batch runs makes every executor of that batch, also a new one, fetch that broadcast. A local
-property tells the tasks which it is. Classic Spark only.
+property holds the pickled value. Classic Spark only.
 """
 
 from __future__ import annotations
@@ -16,23 +16,19 @@ from typing import Any
 from pyspark import TaskContext
 from pyspark.sql import DataFrame, SparkSession
 
-from sardonyx.spark.column.shipping import ShippedIndex
-from sardonyx.spark.worker import IndexReference
-
-__all__ = ["IndexSlot"]
+__all__ = ["Slot"]
 
 
-class IndexSlot:
+class Slot:
     """Put it into closures, `bind` their DataFrame, and `fill` it in `foreachBatch`. For one query at a time."""
 
     def __init__(self, name: str | None = None) -> None:
-        self._name = name or f"sardonyx.index.{uuid.uuid4().hex}"
+        self.name = name or f"sardonyx.slot.{uuid.uuid4().hex}"
         self._lists: list[Any] = []
-        self._index: ShippedIndex | None = None
-        self._listed: Any = None
+        self._listed: set[Any] = set()
 
-    def __reduce__(self) -> tuple[type[IndexSlot], tuple[str]]:
-        return IndexSlot, (self._name,)
+    def __reduce__(self) -> tuple[type[Slot], tuple[str]]:
+        return Slot, (self.name,)
 
     def bind(self, frame: DataFrame) -> None:
         """Find the Python functions of a DataFrame that hold this slot. Call it once, before `fill`."""
@@ -42,32 +38,29 @@ class IndexSlot:
                 if expression.nodeName() == "PythonUDF":
                     function = expression.func()
                     # A large closure is itself a broadcast, and may hold the slot too.
-                    if len(function.broadcastVars()) or self._name.encode() in function.command().toArray(of_bytes):
+                    if len(function.broadcastVars()) or self.name.encode() in function.command().toArray(of_bytes):
                         self._lists.append(function.broadcastVars())
 
-    def fill(self, index: ShippedIndex) -> None:
-        """Give an index to the jobs that this thread starts from now on."""
+    def fill(self, value: object) -> None:
+        """Give a small value to the jobs that this thread starts from now on. Its broadcasts must outlive them."""
         context = SparkSession.active().sparkContext
-        reference = index.reference()
-        wanted = None if reference.broadcast is None else reference.broadcast._jbroadcast
-        if wanted is not self._listed:
-            for broadcasts in self._lists:
-                if self._listed is not None:
-                    broadcasts.remove(self._listed)
-                if wanted is not None:
-                    broadcasts.add(wanted)
-        self._index, self._listed = index, wanted  # a listed broadcast must not be destroyed
-        context.setLocalProperty(self._name, base64.b64encode(pickle.dumps(reference)).decode())
-        context._pickled_broadcast_vars.clear()  # or PySpark would attach it to the next function that it pickles
+        context.setLocalProperty(self.name, base64.b64encode(pickle.dumps(value)).decode())
+        wanted = set(context._pickled_broadcast_vars)
+        context._pickled_broadcast_vars.clear()  # or PySpark would attach them to the next function that it pickles
+        for broadcasts in self._lists:
+            for broadcast in self._listed - wanted:
+                broadcasts.remove(broadcast._jbroadcast)
+            for broadcast in wanted - self._listed:
+                broadcasts.add(broadcast._jbroadcast)
+        self._listed = wanted
 
-    def reference(self) -> IndexReference:
-        """In a task: the index of its micro-batch."""
+    def value(self) -> Any:
+        """In a task: the value of its micro-batch."""
         task = TaskContext.get()
-        filled = None if task is None else task.getLocalProperty(self._name)
+        filled = None if task is None else task.getLocalProperty(self.name)
         if filled is None:
-            raise RuntimeError("this job has no index: evaluate a micro-batch inside foreachBatch, in its own thread")
-        reference: IndexReference = pickle.loads(base64.b64decode(filled))  # noqa: S301 - from the driver
-        return reference
+            raise RuntimeError("this micro-batch can be evaluated only inside `write` and `write_joined`")
+        return pickle.loads(base64.b64decode(filled))  # noqa: S301 - from the driver
 
 
 def _items(sequence: Any) -> Iterator[Any]:

@@ -99,6 +99,16 @@ class WitnessTask:
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Take all documents of one task apart."""
+        for part, witnesses, errors in self.portions(columns):
+            places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
+            parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
+            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
+            fields = list(arrow_type(WITNESSES))
+            cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
+            yield pa.StructArray.from_arrays(cast, fields=fields)
+
+    def portions(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.RecordBatch, ...]]:
+        """Portions of the documents, each with the core's tables of witnesses and errors."""
         index, state = self.index.index(), _core.JoinState(**self.state)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
@@ -112,13 +122,7 @@ class WitnessTask:
             )
             return pa.record_batch(said["witnesses"]), pa.record_batch(said["errors"])
 
-        for part, witnesses, errors in answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask):
-            places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
-            parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
-            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
-            fields = list(arrow_type(WITNESSES))
-            cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
-            yield pa.StructArray.from_arrays(cast, fields=fields)
+        return answers(columns, (*_ARGUMENTS, "timestamp", "undated"), self.index, ask)
 
     def _timestamps(self, documents: pa.RecordBatch) -> pa.Array:
         """Given, or null where the document itself says it, or when it arrived."""

@@ -1,36 +1,36 @@
-"""Joins on Spark: documents are taken apart in the workers and joined on the driver, as a `Broker` joins them."""
+"""Joins on Spark: `join`, and the way in which workers extract witnesses and the driver joins them."""
 
 from __future__ import annotations
 
 import os
 import time
 import warnings
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
 from sardonyx import _core, compat
-from sardonyx.joins.session import JOIN_ERRORS, sharing
+from sardonyx.joins.session import JOIN_ERRORS
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import as_column, as_text
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
-from sardonyx.spark.column.task import WitnessTask, notification_columns
+from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.column.udf import column_function
-from sardonyx.spark.joins.frames import ROWS, joined_frame
+from sardonyx.spark.joins import JoinsOn, check_joins_on
+from sardonyx.spark.joins.buckets.table import join_in_buckets
+from sardonyx.spark.joins.frames import joined_frame
+from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
-from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.versions import to_arrow, try_timestamp
-from sardonyx.spark.worker import structs
 from sardonyx.system.storage import Location
 
-__all__ = ["BatchJoins", "join", "joined_rows", "only_of_joins"]
+__all__ = ["BatchJoins", "join", "only_of_joins", "witness_columns"]
 
 CHUNK_DOCUMENTS = 4096
 """Documents of a DataFrame that are joined at once; what they have to join with is all that the driver holds of it."""
@@ -53,6 +53,7 @@ def join(
     limits: Limits | None = None,
     dtd: str | os.PathLike[str] | None = None,
     notification_ids: IdRule | None = None,
+    joins_on: JoinsOn = "executors",
 ) -> DataFrame:
     """Join all documents of a DataFrame, and return the notifications as rows.
 
@@ -62,11 +63,13 @@ def join(
     Documents are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late.
     A `timestamp` column without a zone is read in the session's time zone.
 
-    It runs at once, not when you use its result. The driver holds the state of joins and their results, not the
-    documents. Rows with an `error` are documents that could not be joined.
+    It runs at once, not when you use its result. Rows with an `error` are documents that could not be joined.
+    `joins_on="executors"` joins in one hash bucket for each shuffle partition, and warns of hot keys. With `"driver"`,
+    the driver holds the state and the results. Raises `SettingsError`, and what `prepare` raises.
 
         join(df, "subscriptions.yaml", payload="payload", document_id="id", timestamp="sent").show()
     """
+    check_joins_on(joins_on)
     limits, joins = given_limits(limits), given_joins(joins)
     settings, ids = joins.for_core(), NotificationIds(notification_ids)
     population = prepare(subscriptions, limits=limits, dtd=dtd)
@@ -78,18 +81,22 @@ def join(
             stacklevel=compat.caller_level(),
         )
     settings["lateness_us"] = 0
+    state, arrival_us = {"cost_limit": limits.cost_limit, **settings}, time.time_ns() // 1000
+    _core.JoinState(**state)  # reports a mistake here, and not in a worker
+    task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
+    columns = witness_columns(payload, document_id, stream, timestamp)
+    if joins_on == "executors":
+        return join_in_buckets(documents.select(*columns), task, ids)
     engine = JoinEngine(population.generation, settings, limits)
-    arrival_us = time.time_ns() // 1000
-    parts = _witnesses(
-        documents, ShippedIndex(population.generation, limits), settings, limits, arrival_us,
-        (payload, document_id, stream, timestamp),
-    ).persist()  # fmt: skip
+    parts = _witnesses(documents.select(*columns), task).persist()
     try:
         rows = _errors(parts)
         order = ("timestamp_us", "stream", "document_id")
         ordered = parts.where("witnesses IS NOT NULL").select(*order, "witnesses").orderBy(*order)
         for chunk in _chunks(ordered.toLocalIterator()):
-            rows += joined_rows(engine, chunk, engine.join(chunk, arrival_us), ids)
+            rows += joined_rows(
+                engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids
+            )
     finally:
         parts.unpersist()
     return joined_frame(documents.sparkSession, rows)
@@ -125,41 +132,45 @@ class BatchJoins:
     ) -> DataFrame:
         """The rows of `schemas.JOINED` for a batch; `columns` are payload, document id, stream and timestamp."""
         arrival_us = time.time_ns() // 1000
-        parts = _witnesses(batch, index, self._settings, self._limits, arrival_us, columns).persist()
+        task = WitnessTask(index.reference(), {"cost_limit": self._limits.cost_limit, **self._settings}, arrival_us)
+        parts = _witnesses(batch.select(*witness_columns(*columns)), task).persist()
         try:
             rows = _errors(parts)
             witnesses = to_arrow(parts.where("witnesses IS NOT NULL"))
         finally:
             parts.unpersist()
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
-        rows += joined_rows(engine, witnesses, said, self._ids)
+        rows += joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, self._ids)
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
         return joined_frame(batch.sparkSession, rows)
 
 
-def _witnesses(
-    documents: DataFrame,
-    index: ShippedIndex,
-    settings: Mapping[str, Any],
-    limits: Limits,
-    arrival_us: int,
-    columns: tuple[str | Column | None, ...],
-) -> DataFrame:
-    """`document_id`, `stream` and the fields of `schemas.WITNESSES` of each document."""
-    payload, document_id, stream, timestamp = columns
-    task = WitnessTask(index.reference(), {"cost_limit": limits.cost_limit, **settings}, arrival_us)
-    texts = as_text(document_id), as_text(stream)
+def witness_columns(*given: str | Column | None) -> list[Column]:
+    """The columns of `WitnessTask`, from payload, document id, stream and timestamp."""
+    payload, document_id, stream, timestamp = given
     happened = sf.unix_micros(try_timestamp(as_column(timestamp)))
-    undated = as_column(timestamp).isNotNull() & happened.isNull()
-    apart = column_function(task)(as_column(payload), *texts, happened, undated)
-    named = documents.select(texts[0].alias("document_id"), texts[1].alias("stream"), apart.alias("parts"))
-    return named.select("document_id", "stream", "parts.*")
+    return [
+        as_column(payload).alias("payload"),
+        as_text(document_id).alias("document_id"),
+        as_text(stream).alias("stream"),
+        happened.alias("timestamp"),
+        (as_column(timestamp).isNotNull() & happened.isNull()).alias("undated"),
+    ]
+
+
+def _witnesses(documents: DataFrame, task: WitnessTask) -> DataFrame:
+    """`document_id`, `stream` and the fields of `schemas.WITNESSES`, from `witness_columns`."""
+    parts = column_function(task)(*map(sf.col, documents.columns)).alias("parts")
+    return documents.select("document_id", "stream", parts).select("document_id", "stream", "parts.*")
 
 
 def _errors(parts: DataFrame) -> list[pa.RecordBatch]:
     """Documents that cannot be joined, and joins that failed on one, as rows of `ROWS`."""
     found = to_arrow(parts.select("document_id", sf.inline("errors"))).combine_chunks()
-    return [_rows(batch, error=_reasons(batch)) for batch in found.to_batches()]
+    numbered = (
+        batch.append_column("document", pa.array(range(len(batch)), pa.int64())) for batch in found.to_batches()
+    )
+    return [error_rows(batch.column("document_id"), batch) for batch in numbered]
 
 
 def _chunks(ordered: Iterator[Any]) -> Iterator[pa.Table]:
@@ -167,50 +178,3 @@ def _chunks(ordered: Iterator[Any]) -> Iterator[pa.Table]:
         columns = {name: [row[name] for row in rows] for name in ("document_id", "stream", "timestamp_us")}
         columns["witnesses"] = [bytes(row["witnesses"]) for row in rows]
         yield witness_table(pa.table(columns))
-
-
-def joined_rows(
-    engine: JoinEngine, witnesses: pa.Table, said: Mapping[str, Any], rule: NotificationIds
-) -> list[pa.RecordBatch]:
-    """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
-    notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
-    ids = notifications.column("document_ids")
-    # Every notification is of one document at least; offsets of a slice do not start at 0.
-    last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
-    names = witnesses["document_id"].combine_chunks()
-    rows = [
-        _rows(notifications, document_id=last),
-        _rows(errors, document_id=names.take(errors.column("document")), error=_reasons(errors)),
-    ]
-    derived = said["derived"]
-    for shares, start, end in sharing(derived.column("document").to_pylist()):
-        rows += _matched(engine.index, derived.slice(start, end - start), shares, rule)
-    return rows
-
-
-def _matched(
-    index: _core.Index, documents: pa.RecordBatch, shares: int, rule: NotificationIds
-) -> Iterable[pa.RecordBatch]:
-    """What filters and transformations say of documents that joins made; each may cost one part of `shares`."""
-    found, errors = map(
-        pa.record_batch, index.match_batch(documents["payload"], documents["stream"], threads=1, sharing=shares)
-    )
-    ids = documents.column("document_id")
-    columns = notification_columns(documents, found, rule)
-    yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]))
-    yield _rows(errors, document_id=ids.take(errors["document"]), error=_reasons(errors))
-
-
-def _reasons(errors: pa.RecordBatch) -> pa.Array:
-    return structs(errors, JOINED["error"].dataType)
-
-
-def _rows(found: pa.RecordBatch, **columns: pa.Array) -> pa.RecordBatch:
-    """Rows of `ROWS`: the given columns, those of `found`, and nulls elsewhere."""
-    arrays = []
-    for field in ROWS:
-        array = columns.get(field.name)
-        if array is None and field.name in found.schema.names:
-            array = found.column(field.name)
-        arrays.append(pa.nulls(found.num_rows, field.type) if array is None else array.cast(field.type))
-    return pa.record_batch(arrays, schema=ROWS)

@@ -15,11 +15,11 @@ from sardonyx.spark.schemas import JOINED, arrow_type
 from sardonyx.spark.versions import from_arrow
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, row_bytes, spans, structs
 
-__all__ = ["ROWS", "joined_frame"]
+__all__ = ["FLAT", "ROWS", "joined_frame"]
 
-_FLAT = pa.schema(list(arrow_type(JOINED)))
-ROWS = _FLAT.set(_FLAT.get_field_index("result"), pa.field("result", pa.dictionary(pa.uint32(), pa.large_string())))
-"""`schemas.JOINED` on the driver: `result` is dictionary-encoded, since thousands of equal joins may share one."""
+FLAT = pa.schema(list(arrow_type(JOINED)))
+ROWS = FLAT.set(FLAT.get_field_index("result"), pa.field("result", pa.dictionary(pa.uint32(), pa.large_string())))
+"""`schemas.JOINED` outside Spark: `result` is dictionary-encoded, since thousands of equal joins may share one."""
 
 GROUP_ROWS = 4096
 """Most rows that are sent with one copy of their result."""
@@ -32,10 +32,10 @@ def joined_frame(spark: SparkSession, batches: Iterable[pa.RecordBatch]) -> Data
     """Batches of `ROWS` as a DataFrame of `schemas.JOINED`. Large results are expanded by executors, row by row."""
     full = [batch for batch in batches if batch.num_rows]
     if not full:
-        return from_arrow(spark, _FLAT.empty_table(), JOINED)
+        return from_arrow(spark, FLAT.empty_table(), JOINED)
     weights = sum(pc.sum(row_bytes(batch, "result")).as_py() - ROW_BYTES * batch.num_rows for batch in full)
     if weights <= OUTPUT_BYTES:
-        return from_arrow(spark, pa.Table.from_batches(full).cast(_FLAT), JOINED)
+        return from_arrow(spark, pa.Table.from_batches(full).cast(FLAT), JOINED)
     groups = pa.Table.from_batches([part for batch in full for part in _grouped(batch)])
     return from_arrow(spark, groups, _GROUPS).select("result", sf.inline("rows")).select(*JOINED.names)
 

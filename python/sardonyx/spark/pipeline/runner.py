@@ -26,6 +26,7 @@ from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
+from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.writing import open_sink
@@ -97,7 +98,8 @@ def run_pipeline(
     such as its `AnalysisException` if the sink of a single run exists.
     """
     _defaults(settings)  # refuses an unknown profile before the JVM starts
-    session = spark or local_session(settings.cores, settings=settings.spark)
+    state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
+    session = spark or local_session(settings.cores, settings=state_store | settings.spark)
     run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
 
 
@@ -148,6 +150,7 @@ def _run_once(
                 joins=settings.joins,
                 limits=settings.limits,
                 notification_ids=settings.notification_ids,
+                joins_on=settings.joins_on or "executors",
             )
         )
     results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
@@ -172,16 +175,18 @@ def _run_once(
 class _PipelineBatch(EachBatch):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
 
-    def _process(self, batch: DataFrame, batch_id: int) -> None:
+    def _skips(self, documents: DataFrame, batch_id: int) -> bool:
         if written := self.checkpoint.written_documents(batch_id):
-            if (left := batch.count()) < written:
+            if (left := documents.count()) < written:
                 _LOG.warning(
                     "batch %s is replayed, but the source has only %s of its %s documents: its results are kept",
                     batch_id, left, written,
                 )  # fmt: skip
-                return
+                if self.checkpoint.joins_on == "executors":
+                    _LOG.warning("Spark has rebuilt the join state of that batch without the missing documents")
+                return True
             self.checkpoint.record_written(batch_id, None)
-        super()._process(batch, batch_id)
+        return False
 
 
 def _run_stream(
@@ -217,12 +222,18 @@ def _run_stream(
     dtd = _index_dtd(settings, spark)
     options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
     each = _PipelineBatch(
-        settings.subscriptions, checkpoint, handle, columns, *options, settings.notification_ids, spark
+        settings.subscriptions,
+        checkpoint,
+        handle,
+        columns,
+        *options,
+        settings.notification_ids,
+        spark,
+        settings.joins_on,
     )
     each.checkpoint.check_start()
     sink = open_sink(spark, settings, each.checkpoint)
-    writer = documents.writeStream.foreachBatch(match)
-    writer = writer.option("checkpointLocation", each.checkpoint.logs.folder.uri)
+    writer = each.attach(documents).foreachBatch(match)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
         trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}

@@ -12,6 +12,7 @@ from pydantic_core import PydanticCustomError
 from sardonyx.notification_ids import IdRule
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.joins import JoinsOn
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
 
@@ -154,6 +155,11 @@ class PipelineSettings(Settings, frozen=True):
         description="For streams: all that is there and then stop, or the seconds between batches.",
     )
     joins: JoinSettings = Field(default_factory=lambda: given_joins(None), description="How joins keep time and state.")
+    joins_on: JoinsOn | None = Field(
+        default=None,
+        description="Where joins run. Default: `executors` without a checkpoint, `driver` for a new stream. An "
+        "existing checkpoint continues as it began.",
+    )
     limits: Limits = Field(
         default_factory=lambda: given_limits(None),
         description="What a document and a query may cost.",

@@ -20,6 +20,7 @@ from pyspark.sql import SparkSession
 from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.generations import pinned, pinned_batches
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.state import FOLDER, oldest_batch
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.locations import is_remote, uri_scheme
@@ -29,6 +30,7 @@ __all__ = ["Checkpoint"]
 
 _STREAM = "sardonyx-stream.json"
 """`query_id`: Spark's id of the query. `joins_from`: the batch since which joins have run, null if they are off.
+`joins_on`: where they run; the driver if it is absent.
 `stream_id`: see `Checkpoint.stream_id`. Before the first batch only `created_ms`, see `Checkpoint.mark_new`."""
 _WRITTEN = "sardonyx-written.json"
 """The last batch that a pipeline wrote completely: a hash of its `offsets`, and its number of `documents`."""
@@ -60,7 +62,13 @@ class Checkpoint:
     """The checkpoint of one stream. Not thread-safe."""
 
     def __init__(
-        self, given: str | os.PathLike[str], *, joins: bool, allow_state_loss: bool, spark: SparkSession | None = None
+        self,
+        given: str | os.PathLike[str],
+        *,
+        joins: bool,
+        allow_state_loss: bool,
+        spark: SparkSession | None = None,
+        joins_on: JoinsOn | None = None,
     ) -> None:
         """`joins` is whether the stream runs joins. Writes nothing; raises what `open_folder` raises."""
         self.folder = _open(given, spark)
@@ -68,7 +76,9 @@ class Checkpoint:
         self.logs = SparkLogs(_spark_folder(self.folder))
         """Spark's part, if the stream keeps both together."""
         self._ambiguous = uri_scheme(given) is None
-        self._joins = joins
+        self.joins_on = self._choose(joins, joins_on)
+        """Where joins run. A stream keeps what it began with."""
+        self._joins = joins and self.joins_on == "driver"
         self._allow_state_loss = allow_state_loss
         self._was_new = self.logs.last_committed() < 0
         self._entered: set[str | None] = set()
@@ -142,9 +152,18 @@ class Checkpoint:
         joins_from = self._joins_from()
         if joins_from is None or loss is not None:
             joins_from = batch_id
-        ids = {"query_id": query_id, "stream_id": self.stream_id}
+        ids = {"query_id": query_id, "stream_id": self.stream_id, "joins_on": self.joins_on}
         self.folder.write_json(_STREAM, {**ids, "joins_from": joins_from if self._joins else None})
         self._entered = {query_id}
+
+    def _choose(self, joins: bool, wanted: JoinsOn | None) -> JoinsOn:
+        check_joins_on(wanted or "driver")
+        chosen = self._recorded().get("joins_on", "driver") if pinned_batches(self.folder) else wanted or "driver"
+        if wanted not in (None, chosen):
+            _LOG.warning("%s continues to join on the %s: joins_on applies to new checkpoints", self.folder, chosen)
+        if chosen == "executors" and not joins:
+            raise SettingsError(f"the stream of {self.folder} joins on the executors, so it needs write_joined")
+        return chosen
 
     def _predates(self, spark: SparkSession, query_id: str) -> bool:
         """Whether this checkpoint is unused and older than batch 0 of a running query, wherever Spark logs that."""

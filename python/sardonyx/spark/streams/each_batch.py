@@ -8,13 +8,16 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql.streaming import DataStreamWriter
 
 from sardonyx.generations import clean, pin, unpin
-from sardonyx.notification_ids import IdRule, chosen_rule
+from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
+from sardonyx.spark.joins.buckets.stream import BucketJoins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import FollowedSubscriptions
@@ -45,6 +48,7 @@ def match_each_batch(
     dtd: str | os.PathLike[str] | None = None,
     allow_state_loss: bool = False,
     notification_ids: IdRule | None = None,
+    joins_on: JoinsOn | None = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -57,7 +61,8 @@ def match_each_batch(
     skip what it wrote for the same `batch_id`; then everything is there once.
 
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. What joins remember of the stream is kept
-    below `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. The other parameters are those of
+    below `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless
+    it began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters are those of
     `matcher` and `Matcher`.
 
     If the subscriptions cannot be read as a whole, the former ones stay in force. The logger `sardonyx` reports that,
@@ -88,6 +93,7 @@ def match_each_batch(
         dtd,
         allow_state_loss,
         notification_ids=notification_ids,
+        joins_on=joins_on,
     )
     each.checkpoint.mark_new()
     return each
@@ -109,13 +115,14 @@ class EachBatch:
         defaults: Defaults | None = None,
         notification_ids: IdRule | None = None,
         spark: SparkSession | None = None,
+        joins_on: JoinsOn | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
         `columns` are payload, document id, stream and timestamp. Without `joins` these are left out, which is logged.
         """
         self.checkpoint = Checkpoint(
-            checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss, spark=spark
+            checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss, spark=spark, joins_on=joins_on
         )
         """Where pins and join state are kept."""
         self._home = self.checkpoint.folder
@@ -126,9 +133,11 @@ class EachBatch:
         self._columns = columns
         self._limits = limits
         self._rule = chosen_rule(notification_ids)
-        self._joins = (
-            None if joins is None else BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
-        )
+        self._joins: BatchJoins | BucketJoins | None = None
+        if joins is not None and self.checkpoint.joins_on == "executors":
+            self._joins = BucketJoins(self._home, joins, limits, NotificationIds(self._rule), allow_state_loss)
+        elif joins is not None:
+            self._joins = BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
         self.matcher: Matcher | None = None
         """What matched the last batch."""
         self.problem: str | None = None
@@ -139,10 +148,25 @@ class EachBatch:
         """Join statistics (docs/internals/joins.md) and `watermark_us` after the last batch; empty without joins."""
         return {} if self._joins is None else self._joins.stats
 
+    def attach(self, documents: DataFrame) -> DataStreamWriter:
+        """`documents.writeStream.foreachBatch(self)`, with the stateful operator if joins run on the executors.
+
+        Its `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator.
+        """
+        if isinstance(self._joins, BucketJoins):
+            documents = self._joins.attach(documents, self._columns, self.checkpoint.last_batch < 0)
+        return documents.writeStream.foreachBatch(self).option("checkpointLocation", self.checkpoint.logs.folder.uri)
+
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Match and join a batch, and write what came of it."""
+        if isinstance(self._joins, BucketJoins):
+            self._joins.check_attached(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
         self._process(batch, batch_id)
+
+    def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002
+        """Whether to keep what an earlier attempt wrote for a batch."""
+        return False
 
     def _process(self, batch: DataFrame, batch_id: int) -> None:
         _, self.problem = self._followed.refresh()
@@ -155,18 +179,23 @@ class EachBatch:
                 _LOG.warning(problem)
             self.matcher = Matcher(population, self._limits, self._rule, transient=True)
         payload, document_id, stream, _ = self._columns
-        has_joins = self._joins is not None and (generation.joins > 0 or oldest_batch(self._home) is not None)
-        caches = has_joins and not batch.is_cached
+        joins, index = self._joins, self.matcher.index
+        if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
+            joins = None
+        caches = joins is not None and not batch.is_cached
         if caches:
-            batch = batch.persist()  # its source is read for joins and for the result
+            batch = batch.persist()  # it is read for joins and for the result
         try:
+            documents, joined = batch, None
+            if isinstance(joins, BucketJoins):
+                documents, joined = joins.run(batch, batch_id, self.checkpoint.logs.offsets(batch_id), index)
+            if self._skips(documents, batch_id):
+                return
+            if isinstance(joins, BatchJoins):
+                joined = joins.joined(batch, batch_id, index, self._columns)
             column = self.matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
-            matched = batch.select("*", column.alias("matches"))
-            joined = None
-            if has_joins:
-                assert self._joins is not None
-                joined = only_of_joins(self._joins.joined(batch, batch_id, self.matcher.index, self._columns))
-            self._handle(matched, joined, batch_id)
+            matched = documents.select("*", column.alias("matches"))
+            self._handle(matched, None if joined is None else only_of_joins(joined), batch_id)
         finally:
             if caches:
                 batch.unpersist()

@@ -1,0 +1,106 @@
+"""What a stream decides for the joins of each micro-batch, recorded before it runs so that a replay decides the same.
+
+sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets and arrival time of batch N
+sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from sardonyx import _core
+from sardonyx.errors import JoinStateError
+from sardonyx.generations import Generation
+from sardonyx.system.storage import Folder
+
+__all__ = ["BatchLog"]
+
+RETAINED_BATCHES = 10
+
+_LOG = logging.getLogger("sardonyx")
+
+
+class BatchLog:
+    """The records of one stream. Methods raise `JoinStateError` for missing or damaged files. Not thread-safe."""
+
+    def __init__(self, checkpoint: Folder, settings: Mapping[str, Any], allow_state_loss: bool) -> None:
+        self._folder = checkpoint / "sardonyx-buckets"
+        self._settings = dict(settings)
+        self._allow_state_loss = allow_state_loss
+        self._serial: set[str] = set()
+
+    def record(self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int) -> dict[str, Any]:
+        """The record of a batch; its `plan` is None until the first join. `buckets` counts for a new stream only."""
+        # Spark does not fsync its log, so after a power cut a batch id may name other documents.
+        identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
+        if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
+            return found
+        before = self._read(batch_id - 1) or {}
+        if batch_id > 0 and not before:
+            if not self._allow_state_loss:
+                raise self._unusable(f"batch-{batch_id - 1}.json")
+            _LOG.warning("%s lacks earlier batches; continuing, as allow_state_loss asks", self._folder)
+        plan = before.get("plan")
+        if before.get("content_hash") != generation.content_hash and (plan or generation.joins):
+            plan = self._next_plan(plan, generation)
+        record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
+        record["arrival_us"] = time.time_ns() // 1000
+        self._folder.write_json(f"batch-{batch_id}.json", record)
+        self._clean(batch_id)
+        return record
+
+    def plan(self, name: str) -> bytes:
+        """The saved plan that a record names."""
+        saved = self._folder.read(name)
+        if saved is None or _plan_name(saved) != name:
+            raise self._unusable(name)
+        return saved
+
+    def _next_plan(self, former: str | None, generation: Generation) -> str:
+        index = _core.Index.load(generation.path, verify=False)
+        plan = _core.JoinPlan(index, None if former is None else self.plan(former), may_change=True)
+        for subscription_id in plan.restarted:
+            _LOG.warning(
+                "join %r starts again from empty state, in one task: a new join publishes a stream that it reads",
+                subscription_id,
+            )
+        if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
+            _LOG.warning("%s joins cannot be partitioned, and share one task; %r because %s", len(new), *new[0])
+        self._serial = {name for name, _ in plan.serial}
+        if (name := _plan_name(plan.saved)) != former:
+            self._folder.write(name, plan.saved)
+        return name
+
+    def _read(self, batch_id: int) -> dict[str, Any] | None:
+        try:
+            return self._folder.read_json(f"batch-{batch_id}.json")
+        except ValueError as error:
+            raise self._unusable(f"batch-{batch_id}.json") from error
+
+    def _clean(self, batch_id: int) -> None:
+        """Delete old records, those of batches that Spark has taken back, and their plans."""
+        kept = range(batch_id - RETAINED_BATCHES + 1, batch_id + 1)
+        wanted = {f"batch-{number}.json" for number in kept} | {
+            (self._read(number) or {}).get("plan") for number in kept
+        }
+        for name in self._folder.names():
+            if name.startswith(("batch-", "plan-")) and name not in wanted:
+                self._folder.delete(name)
+
+    def _unusable(self, name: str) -> JoinStateError:
+        return JoinStateError(
+            f"{self._folder}: {name} is missing or damaged. Restore it, or remove the folder and set allow_state_loss "
+            "for one run: joins may then miss earlier documents"
+        )
+
+
+def _digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:32]
+
+
+def _plan_name(saved: bytes) -> str:
+    return f"plan-{_digest(saved)}.bin"

@@ -1,0 +1,36 @@
+"""The stateful operator of a stream, whose keys are buckets. Needs Spark 4."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pandas as pd
+from pyspark.sql.streaming import StatefulProcessor, StatefulProcessorHandle
+
+from sardonyx.spark.column.slot import Slot
+from sardonyx.spark.joins.buckets.segments import BucketState, scratch_directory
+
+__all__ = ["BucketProcessor"]
+
+
+class BucketProcessor(StatefulProcessor):
+    """Runs the `BucketTask` in a slot."""
+
+    def __init__(self, slot: Slot) -> None:
+        self._slot = slot
+
+    def init(self, handle: StatefulProcessorHandle) -> None:
+        """Declare the state; its name and types are part of the checkpoint."""
+        self._store = handle.getMapState("sardonyx", "name string", "content binary")
+
+    def handleInputRows(self, key: Any, rows: Iterator[pd.DataFrame], timerValues: Any) -> Iterator[pd.DataFrame]:  # noqa: N802, N803, ARG002
+        """Join the packets of one bucket."""
+        label = int(key[0])
+        state = BucketState(self._store, scratch_directory() / "sardonyx-segments" / f"{self._slot.name}.{label}")
+        packets = (packet for frame in rows for packet in frame.itertuples(index=False, name=None))
+        for packet in self._slot.value().join(label, packets, state):
+            yield pd.DataFrame([packet], columns=["label", "kind", "content"])
+
+    def close(self) -> None:
+        """Nothing outlives a bucket's batch."""

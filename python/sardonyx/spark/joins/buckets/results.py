@@ -1,0 +1,48 @@
+"""On the driver: from the packets of stage 2 to a DataFrame of joined rows, with the buckets' reports."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pyspark.sql import DataFrame, SparkSession
+
+from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
+from sardonyx.spark.schemas import JOINED
+
+__all__ = ["bucket_count", "evaluate", "hot_key_warning"]
+
+DEFAULT_BUCKETS = 200
+
+
+def bucket_count(spark: SparkSession) -> int:
+    """One bucket for each shuffle partition; some platforms set their number to `auto`."""
+    partitions = str(spark.conf.get("spark.sql.shuffle.partitions"))
+    return int(partitions) if partitions.isdecimal() else DEFAULT_BUCKETS
+
+
+def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
+    """Compute cached packets; returns their rows of `schemas.JOINED`, and a report from each bucket."""
+
+    def of_kind(kind: int) -> DataFrame:
+        return packets.where(f"kind = {kind}").selectExpr("content")
+
+    reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
+    rows = of_kind(UNIQUE).mapInArrow(unpack, JOINED)
+    if any(report["has_repeated"] for report in reports):
+        rows = rows.union(of_kind(REPEATED).mapInArrow(unpack, JOINED).distinct())
+    return rows, reports
+
+
+def hot_key_warning(reports: Sequence[Mapping[str, Any]], buckets: int) -> str | None:
+    """Name the keys that exceed a tenth of all units, or two buckets' fair share."""
+    total = sum(report["units"] for report in reports)
+    keys = sorted(((count, key) for report in reports for key, count in report["hot_keys"]), reverse=True)
+    hot = [f"{key} ({count / total:.0%})" for count, key in keys if count > total * min(0.1, 2 / buckets)]
+    if not hot or buckets == 1:
+        return None
+    return (
+        f"hot join keys, each of which runs in one task: {', '.join(hot[:3])}. Compare a further value, or exclude "
+        "these with a condition"
+    )

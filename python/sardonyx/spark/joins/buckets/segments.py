@@ -1,0 +1,199 @@
+"""The state of one bucket of a stream: immutable segments in Spark's state store, cached as files on the executor.
+
+The store maps names to bytes. `head` is JSON with the clock, the counters and the list of segments. A segment is named
+by its checksum, and stored as compressed pieces `<checksum>/<number>`. Spark commits all changes of a batch atomically.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tempfile
+import time
+import uuid
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Protocol, TypedDict
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.errors import JoinStateError
+
+__all__ = ["BucketState", "byte_array", "scratch_directory"]
+
+FORMAT = 1
+PIECE_BYTES = 2 * 1024 * 1024
+"""Part of the format."""
+
+MERGED = 4
+LARGE_BYTES = 16 * 1024 * 1024
+"""`MERGED` segments of similar size become one, until they are this large."""
+
+IDLE_S = 3600
+"""The cache of a bucket that has not run on an executor for so long is deleted."""
+
+_COUNTERS = ("documents", "late_documents", "repetitions", "loaded_units")
+
+
+class Store(Protocol):
+    """The part of Spark's `MapState` that is used."""
+
+    def getValue(self, key: tuple[str]) -> tuple[Any, ...] | None: ...  # noqa: N802
+    def updateValue(self, key: tuple[str], value: tuple[bytes]) -> None: ...  # noqa: N802
+    def removeKey(self, key: tuple[str]) -> None: ...  # noqa: N802
+
+
+class _Entry(TypedDict):
+    bytes: int
+    units: int
+    since_us: int
+    """The watermark when it was written."""
+    until_us: int
+
+
+def scratch_directory() -> Path:
+    """A local directory of this executor, which Spark deletes with it."""
+    return Path(os.environ.get("SPARK_LOCAL_DIRS", "").split(",")[0] or tempfile.gettempdir())
+
+
+def byte_array(content: Any) -> pa.Array:
+    """A buffer as the core takes it, without a copy."""
+    return pa.Array.from_buffers(pa.uint8(), len(content), [None, pa.py_buffer(content)])
+
+
+class BucketState:
+    """One bucket during one micro-batch. Raises `JoinStateError` for damaged state."""
+
+    def __init__(self, store: Store, cache: Path) -> None:
+        """`cache` is this bucket's directory; its siblings are those of others."""
+        self._store, self._cache = store, cache
+        stored = store.getValue(("head",))
+        empty = {"format": FORMAT, "clock_us": None, "batches": 0, "segments": {}, **dict.fromkeys(_COUNTERS, 0)}
+        self._head: dict[str, Any] = empty if stored is None else json.loads(stored[0])
+        if self._head["format"] > FORMAT:
+            raise JoinStateError("a newer release of Sardonyx wrote this join state: upgrade it on the executors")
+        self.clock_us: int | None = self._head["clock_us"]
+        self._entries: dict[str, _Entry] = dict(self._head["segments"])
+        self._new: dict[str, pa.Buffer] = {}
+        cache.mkdir(parents=True, exist_ok=True)
+        os.utime(cache)
+
+    def segments(self) -> list[_core.JoinSegment]:
+        """All segments, memory-mapped."""
+        return [self._open(name) for name in self._entries]
+
+    def commit(
+        self, plan: _core.JoinPlan, is_serial: bool, summary: Mapping[str, Any], lateness_us: int
+    ) -> dict[str, Any]:
+        """Store what `JoinBucket.finish` gave, and compact; returns this bucket's part of `EachBatch.join_stats`."""
+        head, watermark = self._head, max(summary["clock_us"] - lateness_us, -(2**63))
+        self._entries = {name: entry for name, entry in self._entries.items() if entry["until_us"] >= watermark}
+        sparse = self._sparse(plan, is_serial, watermark)
+        self._add(summary["segment"], watermark)
+        while names := sparse or self._similar():
+            merged, sparse = plan.merge([self._open(name) for name in names], is_serial, watermark), []
+            for name in names:
+                del self._entries[name]
+            self._add(merged, watermark)
+        self._write()
+        head.update({name: head[name] + summary[name] for name in _COUNTERS}, batches=head["batches"] + 1)
+        head.update(clock_us=summary["clock_us"], segments=self._entries)
+        self._store.updateValue(("head",), (json.dumps(head).encode(),))
+        self._clean_cache()
+        counts = {f"join_{name}": head[name] for name in _COUNTERS} | {
+            "repetitions": summary["repetitions"],
+            "join_state_units": sum(entry["units"] for entry in self._entries.values()),
+            "join_state_bytes": sum(entry["bytes"] for entry in self._entries.values()),
+            "join_state_segments": len(self._entries),
+        }
+        return {"watermark_us": watermark, "counts": counts}
+
+    def _sparse(self, plan: _core.JoinPlan, is_serial: bool, watermark: int) -> list[str]:
+        """A segment that is mostly garbage and will not expire soon. Each batch samples two, in turn."""
+        names = list(self._entries)
+        for turn in range(min(2, len(names))):
+            name = names[(2 * self._head["batches"] + turn) % len(names)]
+            entry = self._entries[name]
+            lasts = entry["until_us"] - watermark > watermark - entry["since_us"]
+            if lasts and plan.live_share(self._open(name), is_serial, watermark) < 0.5:
+                return [name]
+        return []
+
+    def _similar(self) -> list[str]:
+        tiers = defaultdict(list)
+        for name, entry in self._entries.items():
+            if entry["bytes"] < LARGE_BYTES:
+                tiers[(entry["bytes"].bit_length() + 1) // 2].append(name)
+        return next((names for names in tiers.values() if len(names) >= MERGED), [])
+
+    def _add(self, content: pa.Buffer | None, watermark: int) -> None:
+        if content is not None:
+            segment = _core.JoinSegment(byte_array(content))
+            self._new[name := segment.checksum()] = content
+            self._entries[name] = _Entry(
+                bytes=len(content), units=segment.units, since_us=watermark, until_us=segment.until_us
+            )
+
+    def _write(self) -> None:
+        """Bring the store from the segments in the head to the current ones."""
+        before = self._head["segments"]
+        for name in before.keys() - self._entries.keys():
+            for key, _, _ in _pieces(name, before[name]):
+                self._store.removeKey(key)
+        for name in self._entries.keys() - before.keys():
+            for key, start, size in _pieces(name, self._entries[name]):
+                self._store.updateValue(key, (pa.compress(self._new[name].slice(start, size), "lz4", asbytes=True),))
+            self._cache_file(name, self._new[name])
+
+    def _open(self, name: str) -> _core.JoinSegment:
+        if name in self._new:
+            return _core.JoinSegment(byte_array(self._new[name]))
+        try:
+            content = _mapped(self._cache / name)
+        except FileNotFoundError:
+            content = self._cache_file(name, self._fetch(name))
+        return _core.JoinSegment(byte_array(content))
+
+    def _fetch(self, name: str) -> bytearray:
+        content, damaged = bytearray(), f"segment {name} in Spark's state store is damaged: restore the checkpoint"
+        for key, _, size in _pieces(name, self._entries[name]):
+            if (stored := self._store.getValue(key)) is None:
+                raise JoinStateError(damaged)
+            try:
+                content += pa.decompress(stored[0], size, "lz4", asbytes=True)
+            except OSError as error:
+                raise JoinStateError(damaged) from error
+        if _core.JoinSegment(byte_array(content)).checksum() != name:
+            raise JoinStateError(damaged)
+        return content
+
+    def _cache_file(self, name: str, content: Any) -> pa.Buffer:
+        # Another attempt of this task may delete files at any time.
+        temporary = self._cache / uuid.uuid4().hex
+        with suppress(FileNotFoundError):
+            temporary.write_bytes(content)
+            return _mapped(temporary.replace(self._cache / name))
+        return pa.py_buffer(content)
+
+    def _clean_cache(self) -> None:
+        with suppress(FileNotFoundError):
+            for name in set(os.listdir(self._cache)) - self._entries.keys():
+                (self._cache / name).unlink()
+            for other in self._cache.parent.iterdir():
+                if other.stat().st_mtime < time.time() - IDLE_S:
+                    shutil.rmtree(other, ignore_errors=True)
+
+
+def _mapped(path: Path) -> pa.Buffer:
+    with pa.memory_map(str(path)) as file:
+        return file.read_buffer()
+
+
+def _pieces(name: str, entry: _Entry) -> list[tuple[tuple[str], int, int]]:
+    """The key, offset and size of each piece of a segment."""
+    starts = enumerate(range(0, entry["bytes"], PIECE_BYTES))
+    return [((f"{name}/{number}",), start, min(PIECE_BYTES, entry["bytes"] - start)) for number, start in starts]

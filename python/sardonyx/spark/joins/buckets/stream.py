@@ -1,0 +1,134 @@
+"""Joins of a stream on the executors.
+
+The stateful operator is planned before `foreachBatch`, but runs lazily inside it, after the batch has been pinned. Its
+packets are united with the source's rows, so that one query and one checkpoint serve filters and joins.
+"""
+
+from __future__ import annotations
+
+import importlib
+import logging
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+
+import pyarrow as pa
+from pyspark import Broadcast
+from pyspark.sql import Column, DataFrame, SparkSession
+
+from sardonyx import _core
+from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.settings import JoinSettings, Limits
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.slot import Slot
+from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.joins.batch import witness_columns
+from sardonyx.spark.joins.buckets.batches import BatchLog
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
+from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
+from sardonyx.spark.versions import SPARK, is_connect
+from sardonyx.system.storage import Folder
+
+__all__ = ["STATE_STORE", "BucketJoins"]
+
+_PROVIDER = "spark.sql.streaming.stateStore.providerClass"
+STATE_STORE = {
+    _PROVIDER: "org.apache.spark.sql.execution.streaming.state.RocksDBStateStoreProvider",
+    "spark.sql.streaming.stateStore.rocksdb.changelogCheckpointing.enabled": "true",
+}
+"""Spark's settings for the state store; the first is required."""
+
+HOT_KEY_INTERVAL_S = 600
+"""Least time between two warnings about hot keys."""
+
+_KIND, _CONTENT = "__sardonyx_kind", "__sardonyx_content"
+_LOG = logging.getLogger("sardonyx")
+
+
+class BucketJoins:
+    """The joins of one stream; a batch that Spark repeats gives the same again. Not thread-safe."""
+
+    def __init__(
+        self, checkpoint: Folder, settings: JoinSettings, limits: Limits, ids: NotificationIds, allow_state_loss: bool
+    ) -> None:
+        core = {"cost_limit": limits.cost_limit, **settings.for_core()}
+        _core.JoinState(**core)  # reports a mistake here, and not in a worker
+        self._log = BatchLog(checkpoint, core, allow_state_loss)
+        self._ids = ids
+        self._slot = Slot()
+        self._plan: tuple[str, Broadcast[bytes]] | None = None
+        self._next_warning = time.monotonic()
+        self.stats: Mapping[str, int | None] = {}
+        """The sums over all buckets after the last batch."""
+
+    def attach(self, documents: DataFrame, columns: tuple[str | Column | None, ...], is_new: bool) -> DataFrame:
+        """The stream to write with `foreachBatch`; raises `SettingsError` if this Spark cannot run it."""
+        _check(documents.sparkSession, is_new)
+        from sardonyx.spark.joins.buckets.processor import BucketProcessor
+
+        slot = self._slot = Slot()
+        self._plan = None
+
+        def route(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            if (task := slot.value()) is not None:
+                yield from task.route(batches)
+            for _ in batches:  # Spark discards a worker that leaves input unread
+                pass
+
+        grouped = documents.select(*witness_columns(*columns)).mapInArrow(route, PACKETS).groupBy("label")
+        packets = grouped.transformWithStateInPandas(BucketProcessor(slot), PACKETS, "Append", "None")
+        slot.bind(packets)
+        renamed = packets.selectExpr(f"kind AS {_KIND}", f"content AS {_CONTENT}")
+        return documents.unionByName(renamed, allowMissingColumns=True)
+
+    @staticmethod
+    def check_attached(batch: DataFrame) -> None:
+        """Raise `SettingsError` unless a batch is of a stream from `attach`."""
+        if _KIND not in batch.columns:
+            raise SettingsError(
+                "this stream joins on the executors: start it with each.attach(documents), in place of "
+                "documents.writeStream.foreachBatch(each)"
+            )
+
+    def run(
+        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex
+    ) -> tuple[DataFrame, DataFrame | None]:
+        """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join."""
+        spark, former, task = batch.sparkSession, self._plan, None
+        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark))
+        if (name := record["plan"]) is not None:
+            if self._plan is None or self._plan[0] != name:
+                self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
+            witnesses = WitnessTask(index.reference(), record["settings"], record["arrival_us"])
+            task = BucketTask(witnesses, record["buckets"], self._ids, *self._plan)
+        self._slot.fill(task)
+        if former is not None and former is not self._plan:
+            former[1].destroy()
+        joined, reports = evaluate(batch.selectExpr(f"{_KIND} AS kind", f"{_CONTENT} AS content"))
+        counts: Counter[str] = Counter()
+        for report in reports:
+            counts.update(report["counts"])
+        if reports:
+            self.stats = {"watermark_us": reports[0]["watermark_us"], **counts}
+        elif self.stats:
+            self.stats = {**self.stats, "repetitions": 0}
+        if time.monotonic() >= self._next_warning and (warning := hot_key_warning(reports, record["buckets"])):
+            _LOG.warning("batch %s: %s", batch_id, warning)
+            self._next_warning = time.monotonic() + HOT_KEY_INTERVAL_S
+        return batch.where(f"{_KIND} IS NULL").drop(_KIND, _CONTENT), None if task is None else joined
+
+
+def _check(spark: SparkSession, is_new: bool) -> None:
+    if SPARK < (4, 0) or is_connect(spark):
+        raise SettingsError('joins_on="executors" needs Spark 4.0 or later, without Spark Connect, for a stream')
+    # A stream that has run takes the provider from its checkpoint.
+    if is_new and "RocksDB" not in str(spark.conf.get(_PROVIDER)):
+        raise SettingsError(f'joins_on="executors" needs RocksDB: set {_PROVIDER} to {STATE_STORE[_PROVIDER]}')
+    try:
+        importlib.import_module("pyspark.sql.streaming.proto.StateMessage_pb2")
+    except Exception as error:  # protobuf has its own class for a version that is too old
+        raise MissingExtraError(
+            f'joins_on="executors" needs the protobuf that this PySpark was built for, on the driver and the '
+            f"executors: pip install --upgrade protobuf ({error})"
+        ) from error

@@ -1,0 +1,38 @@
+"""Joins of a DataFrame on the executors."""
+
+from __future__ import annotations
+
+import warnings
+
+from pyspark import StorageLevel
+from pyspark.sql import DataFrame
+
+from sardonyx import compat
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
+from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
+from sardonyx.spark.versions import is_connect
+
+__all__ = ["join_in_buckets"]
+
+
+def join_in_buckets(documents: DataFrame, witnesses: WitnessTask, ids: NotificationIds) -> DataFrame:
+    """Join documents that have the columns of `WitnessTask`, at once; the executors hold the result."""
+    task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids)
+    # `applyInArrow` would do the same, but holds a whole bucket and its results in memory.
+    grouped = documents.mapInArrow(task.route, PACKETS).repartition("label").sortWithinPartitions("label")
+    rows, reports = evaluate(_held(grouped.mapInArrow(task.join_table, PACKETS)))
+    if warning := hot_key_warning(reports, task.buckets):
+        warnings.warn(warning, stacklevel=compat.caller_level())
+    return rows
+
+
+def _held(frame: DataFrame) -> DataFrame:
+    """Cache a DataFrame until it is garbage. `persist` would last for the session, and follow changes of its source."""
+    spark = frame.sparkSession
+    if is_connect(spark):
+        return frame.localCheckpoint() if spark.version >= "4" else frame.persist()
+    # Unlike a local checkpoint, a persisted RDD survives the loss of an executor.
+    rows = frame._jdf.javaRDD().persist(spark.sparkContext._getJavaStorageLevel(StorageLevel.DISK_ONLY))
+    return DataFrame(spark._jsparkSession.createDataFrame(rows, frame._jdf.schema()), spark)

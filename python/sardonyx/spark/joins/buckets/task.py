@@ -1,0 +1,192 @@
+"""The two stages in Spark's Python workers: routing documents to buckets, and joining one bucket.
+
+Everything between the stages, and after them, travels as a few large binary *packets*. So the JVM handles no row for
+each document, and a result that many subscriptions share is expanded only when it is read.
+"""
+
+from __future__ import annotations
+
+import json
+import mmap
+import tempfile
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from itertools import count, groupby
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+from pyspark import Broadcast
+
+from sardonyx import _core
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
+from sardonyx.spark.joins.frames import FLAT, ROWS
+from sardonyx.spark.joins.rows import error_rows, joined_rows
+from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
+
+__all__ = ["PACKETS", "REPEATED", "REPORT", "UNIQUE", "BucketTask", "unpack"]
+
+PACKETS = "label int, kind int, content binary"
+"""`label` stands for the bucket, see `labels`."""
+
+PARCEL, UNIQUE, REPEATED, REPORT = range(4)
+"""Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON."""
+
+PARCEL_BYTES = 1024 * 1024
+"""Size at which a parcel is sent, unless all parcels of the task reach `OUTPUT_BYTES` first."""
+
+SPILL_BYTES = 256 * 1024 * 1024
+"""A bucket with more input maps it from a temporary file."""
+
+Packet = tuple[int, int, bytes]
+
+_PLANS: dict[tuple[_core.Index, str | None], _core.JoinPlan] = {}
+_CACHED_PLANS = 2
+
+
+@dataclass(frozen=True, slots=True)
+class BucketTask:
+    """What both stages need to know of a table or micro-batch."""
+
+    witnesses: WitnessTask
+    buckets: int
+    ids: NotificationIds
+    plan_name: str | None = None
+    saved_plan: Broadcast[bytes] | None = None
+    """The plan of a stream. That of a table follows from the index alone."""
+
+    def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        """Stage 1: from the columns of `WitnessTask` to packets."""
+        plan, settings = self._plan(), _core.JoinState(**self.witnesses.state)
+        pending = {label: bytearray() for label in labels(self.buckets)}
+
+        def flush(least: int) -> Iterator[pa.RecordBatch]:
+            if full := [(label, PARCEL, bytes(parcel)) for label, parcel in pending.items() if len(parcel) >= least]:
+                pending.update({label: bytearray() for label, _, _ in full})
+                yield _batch(full)
+
+        for documents, witnesses, errors in self.witnesses.portions(tuple(batch.columns) for batch in batches):
+            parcels, refused = plan.route(settings, witnesses, self.buckets, self.witnesses.arrival_us)
+            for parcel, more in zip(pending.values(), parcels, strict=True):
+                parcel.extend(more)
+            for failed in (errors, refused):
+                if failed.num_rows:
+                    rows = error_rows(documents.column("document_id"), failed)
+                    yield _batch([(_SERIAL, UNIQUE, _pack([rows]))])
+            yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PARCEL_BYTES)
+        yield from flush(1)
+
+    def join_table(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        """Stage 2 of a table, for packets that are sorted by label."""
+        packets = (packet for batch in batches for packet in zip(*batch.to_pydict().values(), strict=True))
+        for label, own in groupby(packets, lambda packet: packet[0]):
+            yield from (_batch([packet]) for packet in self.join(label, own, None))
+
+    def join(self, label: int, packets: Iterable[Packet], state: BucketState | None) -> Iterator[Packet]:
+        """Stage 2: join all packets of one bucket, with the `state` of a stream."""
+        parcels = yield from _gather(packets)
+        plan, index, number = self._plan(), self.witnesses.index.index(), labels(self.buckets).index(label)
+        if not len(parcels):
+            return
+        earlier = (None, None) if state is None else (state.clock_us, state.segments())
+        settings = _core.JoinState(**self.witnesses.state)
+        bucket = plan.bucket(settings, parcels, number, self.buckets, self.witnesses.arrival_us, *earlier)
+        has_repeated = False
+        while chunk := bucket.next_chunk():
+            for kind, said in ((UNIQUE, chunk["unique"]), (REPEATED, chunk["repeated"])):
+                if said["notifications"].num_rows or said["errors"].num_rows:
+                    has_repeated |= kind == REPEATED
+                    yield label, kind, _pack(joined_rows(index, chunk["document_ids"], said, self.ids))
+        summary = bucket.finish()
+        report = {name: summary[name] for name in ("units", "hot_keys")} | {"has_repeated": has_repeated}
+        if state is not None:
+            report |= state.commit(plan, label == _SERIAL, summary, self.witnesses.state["lateness_us"])
+        yield label, REPORT, json.dumps(report).encode()
+
+    def _plan(self) -> _core.JoinPlan:
+        key = (self.witnesses.index.index(), self.plan_name)
+        if (plan := _PLANS.pop(key, None)) is None:
+            saved = None if self.saved_plan is None else self.saved_plan.value
+            plan = _core.JoinPlan(key[0], saved, may_change=saved is not None)
+        _PLANS[key] = plan
+        if len(_PLANS) > _CACHED_PLANS:
+            del _PLANS[next(iter(_PLANS))]
+        return plan
+
+
+def unpack(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """From the content of packets to rows of `schemas.JOINED`, in batches of bounded size."""
+    for content in (content for batch in batches for content in batch.column(0)):
+        for rows in pa.ipc.open_stream(content.as_py()):
+            ends = np.concatenate([[0], np.cumsum(row_bytes(rows, "result").to_numpy())])
+            for first, last in spans(ends, OUTPUT_BYTES):
+                yield from pa.Table.from_batches([rows.slice(first, last - first)]).cast(FLAT).to_batches()
+
+
+_SERIAL = -1
+
+
+@cache
+def labels(buckets: int) -> list[int]:
+    """The grouping key of each bucket, the serial one last; they are keys of stored state.
+
+    Spark's hash partitioning sends the label of bucket n to partition n. Plain numbers would leave a third of the
+    partitions empty, and give others several buckets.
+
+    >>> labels(4)
+    [12, 6, 2, 0, -1]
+    """
+    found: dict[int, int] = {}
+    for label in count():
+        found.setdefault(_murmur3(label) % buckets, label)
+        if len(found) == buckets:
+            break
+    return [*(found[number] for number in range(buckets)), _SERIAL]
+
+
+def _murmur3(value: int) -> int:
+    """Spark's `hash` of an int."""
+    mask = 2**32 - 1
+
+    def rotated(word: int, bits: int) -> int:
+        return (word << bits | (word & mask) >> (32 - bits)) & mask
+
+    word = (rotated(42 ^ rotated(value * 0xCC9E2D51, 15) * 0x1B873593, 13) * 5 + 0xE6546B64) & mask ^ 4
+    for shift, factor in ((16, 0x85EBCA6B), (13, 0xC2B2AE35), (16, 1)):
+        word = (word ^ word >> shift) * factor & mask
+    return word - (word >> 31 << 32)
+
+
+def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, Any]:
+    """Return the parcels as one array of bytes, and pass other packets on."""
+    with tempfile.TemporaryFile(dir=scratch_directory()) as file:
+        parcels, size = [], 0
+        for packet in packets:
+            if packet[1] != PARCEL:
+                yield packet
+                continue
+            parcels.append(packet[2])
+            if (size := size + len(packet[2])) > SPILL_BYTES:
+                file.writelines(parcels)
+                parcels.clear()
+        if size <= SPILL_BYTES:
+            return byte_array(b"".join(parcels))
+        file.flush()
+        return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+
+
+def _pack(batches: Iterable[pa.RecordBatch]) -> bytes:
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, ROWS) as writer:
+        for batch in batches:
+            if batch.num_rows:
+                writer.write_batch(batch)
+    return bytes(sink.getvalue())
+
+
+def _batch(packets: list[Packet]) -> pa.RecordBatch:
+    schema = pa.schema({"label": pa.int32(), "kind": pa.int32(), "content": pa.binary()})
+    return pa.record_batch(list(zip(*packets, strict=True)), schema=schema)

@@ -1,0 +1,64 @@
+"""What the core says of joined documents, as rows of `frames.ROWS`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.joins.session import sharing
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column.task import notification_columns
+from sardonyx.spark.joins.frames import ROWS
+from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.worker import structs
+
+__all__ = ["error_rows", "joined_rows"]
+
+
+def joined_rows(
+    index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds
+) -> list[pa.RecordBatch]:
+    """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
+    notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
+    ids = notifications.column("document_ids")
+    # Every notification is of one document at least; offsets of a slice do not start at 0.
+    last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
+    rows = [_rows(notifications, document_id=last), error_rows(document_ids, errors)]
+    derived = said["derived"]
+    for shares, start, end in sharing(derived.column("document").to_pylist()):
+        rows += _matched(index, derived.slice(start, end - start), shares, rule)
+    return rows
+
+
+def _matched(
+    index: _core.Index, documents: pa.RecordBatch, shares: int, rule: NotificationIds
+) -> Iterable[pa.RecordBatch]:
+    """What filters and transformations say of documents that joins made; each may cost one part of `shares`."""
+    found, errors = map(
+        pa.record_batch, index.match_batch(documents["payload"], documents["stream"], threads=1, sharing=shares)
+    )
+    ids = documents.column("document_id")
+    columns = notification_columns(documents, found, rule)
+    yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]))
+    yield error_rows(ids, errors)
+
+
+def error_rows(document_ids: pa.Array, errors: pa.RecordBatch) -> pa.RecordBatch:
+    """Errors whose column `document` indexes `document_ids`."""
+    reasons = structs(errors, JOINED["error"].dataType)
+    return _rows(errors, document_id=document_ids.take(errors.column("document")), error=reasons)
+
+
+def _rows(found: pa.RecordBatch, **columns: pa.Array) -> pa.RecordBatch:
+    """Rows of `ROWS`: the given columns, those of `found`, and nulls elsewhere."""
+    arrays = []
+    for field in ROWS:
+        array = columns.get(field.name)
+        if array is None and field.name in found.schema.names:
+            array = found.column(field.name)
+        arrays.append(pa.nulls(found.num_rows, field.type) if array is None else array.cast(field.type))
+    return pa.record_batch(arrays, schema=ROWS)

@@ -1,0 +1,101 @@
+"""Both stages of joins on the executors without Spark, and a `Broker` as their oracle."""
+
+import json
+import time
+from collections import Counter, defaultdict
+from random import Random
+from types import SimpleNamespace
+
+import pyarrow as pa
+
+from sardonyx import Broker, BrokerSettings, Limits, _core
+from sardonyx.joins.session import to_microseconds
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column.task import WitnessTask
+from sardonyx.spark.joins.buckets import task as stages
+from sardonyx.spark.joins.buckets.segments import BucketState
+
+
+def table_of(documents):
+    """With the first four columns of `WitnessTask`."""
+    rows = [(d.payload, d.document_id, d.stream, d.timestamp and to_microseconds(d.timestamp)) for d in documents]
+    schema = pa.schema(dict.fromkeys(["payload", "document_id", "stream"], pa.string()) | {"timestamp": pa.int64()})
+    return pa.table(list(zip(*rows, strict=True)), schema=schema)
+
+
+def counted(rows):
+    """Rows of `schemas.JOINED`, as `Oracle.publish` gives them."""
+    return Counter(
+        (row["document_id"], row["subscription_id"], row["error"]["kind"], row["error"]["message"])
+        if row["error"]
+        else (
+            row["document_id"],
+            row["subscription_id"],
+            row["notification_id"],
+            row["result"],
+            *(row["document_ids"] or ()),
+        )
+        for row in rows
+    )
+
+
+class Oracle:
+    def __init__(self, settings, limits=None):
+        self.broker = Broker(BrokerSettings(joins=settings, limits=limits or Limits(), threads=1))
+        self.subscriptions = []
+
+    def change(self, subscriptions):
+        for gone in (one for one in self.subscriptions if one not in subscriptions):
+            self.broker.unregister(gone.subscription_id)
+        assert not self.broker.register_many([one for one in subscriptions if one not in self.subscriptions]).refused
+        self.subscriptions = subscriptions
+
+    def publish(self, documents, with_filters=False):
+        self.report = report = self.broker.publish_many(documents, together=True)
+        given = {document.document_id for document in documents}
+        wanted = [one for one in report if with_filters or one.documents or one.document_id not in given]
+        rows = [(n.document_id, n.subscription_id, n.notification_id, n.result, *(n.documents or ())) for n in wanted]
+        return Counter(rows + [(d.document_id, d.subscription_id, d.kind, d.message) for d in report.dead_letters])
+
+
+class MapState(dict):
+    getValue, updateValue, removeKey = dict.get, dict.__setitem__, dict.__delitem__
+
+
+class Cluster:
+    """Buckets with their state stores. Input is split at random, and packets arrive in any order."""
+
+    def __init__(self, folder, settings, buckets, limits=None):
+        self.folder, self.buckets, self.limits = folder, buckets, limits or Limits()
+        self.settings = {"cost_limit": self.limits.cost_limit, **settings.for_core()}
+        self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
+        folder.mkdir(exist_ok=True)
+
+    def change(self, subscriptions):
+        broker = Broker(BrokerSettings(limits=self.limits))
+        assert not broker.register_many(self.random.sample(subscriptions, len(subscriptions))).refused
+        self.index = broker.index
+        self.plan = _core.JoinPlan(self.index, self.saved, may_change=True)
+        self.saved = self.plan.saved
+
+    def publish(self, documents, as_table=False):
+        reference = SimpleNamespace(index=lambda: self.index, limits=self.limits.for_core(), unpacking={})
+        witnesses = WitnessTask(reference, self.settings, time.time_ns() // 1000)
+        plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved))
+        task = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan)
+        table = table_of(documents).append_column("undated", pa.repeat(False, len(documents)))
+        parts = table.to_batches(self.random.randint(len(documents) // 2, len(documents)) or 1)
+        sent = [tuple(row.values()) for part in parts for batch in task.route([part]) for row in batch.to_pylist()]
+        self.random.shuffle(sent)
+        found = defaultdict(list)
+        for label in {packet[0] for packet in sent}:
+            state = None if as_table else BucketState(self.stores[label], self.folder / str(label))
+            for _, kind, content in task.join(label, [packet for packet in sent if packet[0] == label], state):
+                found[kind].append(content)
+        self.reports = [json.loads(report) for report in found[stages.REPORT]]
+        self.counts = sum((Counter(report.get("counts")) for report in self.reports), Counter())
+        unique, repeated = (
+            counted(row for rows in stages.unpack([pa.record_batch({"": found[kind]})]) for row in rows.to_pylist())
+            for kind in (stages.UNIQUE, stages.REPEATED)
+        )
+        return unique + Counter(set(repeated))
