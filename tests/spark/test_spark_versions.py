@@ -17,6 +17,8 @@ VERSIONS = {
 }
 
 SELECTION = [
+    "test_spark_buckets.py::test_a_pipeline_continues_where_it_began_to_join",
+    "test_spark_buckets.py::test_a_table_warns_of_hot_keys_and_outlives_its_source",
     "test_spark_columns.py",
     "test_spark_demo.py::test_the_demonstration_shows_matches_results_and_dead_letters",
     "test_spark_extremes.py::test_joins_report_invalid_ids_streams_and_timestamps",

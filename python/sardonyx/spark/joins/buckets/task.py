@@ -25,6 +25,7 @@ from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
 from sardonyx.spark.joins.frames import FLAT, ROWS
 from sardonyx.spark.joins.rows import error_rows, joined_rows
+from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
 
 __all__ = ["PACKETS", "REPEATED", "REPORT", "UNIQUE", "BucketTask", "unpack"]
@@ -119,6 +120,7 @@ class BucketTask:
 
 def unpack(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """From the content of packets to rows of `schemas.JOINED`, in batches of bounded size."""
+    reduce_task_overhead()
     for content in (content for batch in batches for content in batch.column(0)):
         for rows in pa.ipc.open_stream(content.as_py()):
             ends = np.concatenate([[0], np.cumsum(row_bytes(rows, "result").to_numpy())])
