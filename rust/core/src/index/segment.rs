@@ -139,7 +139,7 @@ impl Segment {
     }
 
     /// String constants.
-    #[inline]
+    #[inline(always)]
     pub fn strings(&self) -> Strings<'_> {
         Strings {
             bytes: self.image.section(Section::StringBytes),
@@ -149,7 +149,7 @@ impl Segment {
     }
 
     /// Subscription ids, by subscription number.
-    #[inline]
+    #[inline(always)]
     pub fn ids(&self) -> Strings<'_> {
         Strings {
             bytes: self.image.section(Section::IdBytes),
@@ -165,7 +165,7 @@ impl Segment {
     }
 
     /// The predicate index.
-    #[inline]
+    #[inline(always)]
     pub fn predicates(&self) -> PredicateIndex<'_> {
         PredicateIndex {
             node_postings: self.image.section(Section::NodePostings),
@@ -194,6 +194,7 @@ impl Segment {
     }
 
     /// The parts that matching reads, looked up once.
+    #[inline(always)]
     pub fn view(&self) -> View<'_> {
         let row_subscriptions: &[u32] = self.image.section(Section::RowSubscriptions);
         View {

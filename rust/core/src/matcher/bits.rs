@@ -43,6 +43,7 @@ pub(super) struct BitSet {
 
 impl BitSet {
     /// Makes room for members below `size`.
+    #[inline]
     pub(super) fn reserve(&mut self, size: usize) {
         let lines = size.div_ceil(64 * LINE);
         if self.words.len() < lines * LINE {
@@ -88,6 +89,7 @@ impl BitSet {
     }
 
     /// Removes all members.
+    #[inline]
     pub(super) fn clear(&mut self) {
         for (at, lines) in self.lines.iter_mut().enumerate() {
             for line in numbers(std::mem::take(lines)) {

@@ -14,7 +14,7 @@ use crate::document::Document;
 use crate::index::{Segment, Snapshot};
 use crate::population::Segment as _;
 use crate::predicates::Patterns;
-use crate::xpath::symbols::DocumentSymbols;
+use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -51,6 +51,7 @@ pub(super) struct SegmentCaches {
     patterns: Arc<OnceLock<Patterns>>,
     walker: Walker,
     symbols: DocumentSymbols,
+    symbol_cache: SymbolCache,
     kept: Kept,
     rows: RowCounts,
 }
@@ -61,6 +62,7 @@ impl SegmentCaches {
             patterns,
             walker: Walker::new(settings.path_cache_bytes),
             symbols: DocumentSymbols::default(),
+            symbol_cache: SymbolCache::default(),
             kept: Kept::default(),
             rows: RowCounts::default(),
         })
@@ -69,7 +71,7 @@ impl SegmentCaches {
     /// Decides the rows of a segment by a document.
     fn decide(&mut self, segment: &Segment, document: &Document, budget: &mut Budget) -> Decisions {
         let index = Index::new(segment);
-        self.symbols.fill(document, segment.symbols());
+        self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
         self.walker.walk(&index, &self.patterns, document, &self.symbols, budget);
         let satisfied = std::mem::take(&mut self.walker.found.satisfied);
         if self.walker.is_overrun {
@@ -91,7 +93,7 @@ impl SegmentCaches {
         mut tally: Tally<'_>,
     ) -> Vec<u32> {
         let index = Index { targets: Some(targets), ..Index::new(segment) };
-        self.symbols.fill(document, segment.symbols());
+        self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
         self.walker.walk(&index, &self.patterns, document, &self.symbols, budget);
         if self.walker.is_overrun {
             return (0..index.view.row_count()).collect();

@@ -12,6 +12,7 @@ use crate::index::{Computed, Segment, View};
 use crate::paths::{Class, DEAD, PathCache, StateId, Trie, TrieNode};
 use crate::predicates::{NO_POSTING, Patterns, Posting, PredicateIndex, RangeList, Strings, flags};
 use crate::xpath::symbols::DocumentSymbols;
+use std::hint::select_unpredictable;
 use std::sync::OnceLock;
 
 /// What the matcher keeps with each state of the path DFA.
@@ -143,7 +144,8 @@ impl Walker {
         let patterns = || (patterns.get_or_init(|| Patterns::new(predicates, *strings)), *strings);
         self.begin(index.predicates.posting_count());
         self.paths.classify(symbols, &mut self.element_classes, &mut self.attribute_classes);
-        let text_class = self.paths.text_class();
+        // Text nodes have the empty name, and no attribute has.
+        self.attribute_classes[0] = self.paths.text_class();
         let start = self.start(index);
         self.open.clear();
         self.open.push(start);
@@ -156,22 +158,21 @@ impl Walker {
         while at < nodes.len() {
             let node = &nodes[at];
             let depth = node.depth as usize;
-            let above = self.open[depth - 1];
-            let state = match node.kind {
-                NodeKind::Element => {
-                    let state = self.step(index, above, self.element_classes[node.name as usize]);
-                    self.open.truncate(depth);
-                    self.open.push(state);
-                    if state == DEAD {
-                        at = node.last as usize + 1;
-                        continue;
-                    }
-                    state
-                }
-                NodeKind::Attribute => self.step(index, above, self.attribute_classes[node.name as usize]),
-                NodeKind::Text => self.step(index, above, text_class),
-                _ => DEAD,
-            };
+            if matches!(node.kind, NodeKind::Comment | NodeKind::ProcessingInstruction) {
+                at += 1;
+                continue;
+            }
+            // The kind of the next node is hard to predict, so the others share one path.
+            let is_element = node.kind == NodeKind::Element;
+            let classes = select_unpredictable(is_element, &self.element_classes, &self.attribute_classes);
+            let (above, class) = (self.open[depth - 1], classes[node.name as usize]);
+            let state = self.step(index, above, class);
+            if state == DEAD && (is_element | !self.paths.is_full()) {
+                at = node.last as usize + 1;
+                continue;
+            }
+            self.open.truncate(depth);
+            self.open.push(state);
             let asked = if state == DEAD { 0 } else { self.arrive(state, at as NodeId) };
             if asked & flags::PROBES != 0 {
                 self.probes.push((state, at as NodeId));
@@ -188,6 +189,7 @@ impl Walker {
                         self.is_overrun = true;
                         return;
                     }
+                    self.open.truncate(depth + usize::from(is_element));
                     self.forget(index);
                 }
             }
@@ -220,6 +222,11 @@ impl Walker {
 
     #[inline]
     pub(super) fn step(&mut self, index: &Index<'_>, above: StateId, class: Class) -> StateId {
+        self.paths.known_step(above, class).unwrap_or_else(|| self.first_step(index, above, class))
+    }
+
+    #[cold]
+    fn first_step(&mut self, index: &Index<'_>, above: StateId, class: Class) -> StateId {
         let Walker { paths, leads, hit_nodes, .. } = self;
         let before = leads.memory_bytes() + hit_nodes.source_bytes();
         let attach = &mut |nodes: &[TrieNode]| Accepts::new(index, leads, hit_nodes, nodes);
@@ -249,7 +256,7 @@ impl Walker {
     }
 
     /// A node is in a state; the flags of the state.
-    #[inline]
+    #[inline(always)]
     pub(super) fn arrive(&mut self, state: StateId, node: NodeId) -> u8 {
         let accepts = self.paths.attached(state);
         let first_visit = accepts.stamp != self.document_number;

@@ -52,6 +52,8 @@ pub struct PathCache<T> {
     /// [`plain`].
     plain: Vec<[Class; 2]>,
     inputs: Vec<Input>,
+    text_class: Class,
+    start: StateId,
     /// Bytes of the classes, which stay when the states are forgotten.
     input_bytes: usize,
     scratch: Vec<TrieNode>,
@@ -73,6 +75,8 @@ impl<T> PathCache<T> {
             classes: HashMap::default(),
             plain: Vec::new(),
             inputs: Vec::new(),
+            text_class: UNKNOWN,
+            start: UNKNOWN,
             input_bytes: 0,
             scratch: Vec::new(),
             hasher: FixedState::default(),
@@ -174,7 +178,10 @@ impl<T> PathCache<T> {
 
     /// The class of text nodes.
     pub fn text_class(&mut self) -> Class {
-        self.class(EdgeKind::Text, std::iter::empty())
+        if self.text_class == UNKNOWN {
+            self.text_class = self.class(EdgeKind::Text, std::iter::empty());
+        }
+        self.text_class
     }
 
     /// The class of a computed value.
@@ -184,6 +191,9 @@ impl<T> PathCache<T> {
 
     /// The state of the document node.
     pub fn start(&mut self, trie: &Trie<'_>, attach: &mut impl FnMut(&[TrieNode]) -> T) -> StateId {
+        if self.start != UNKNOWN {
+            return self.start;
+        }
         if self.states.is_empty() {
             self.state(attach); // the empty set: DEAD
         }
@@ -192,7 +202,14 @@ impl<T> PathCache<T> {
             self.scratch.push(0);
             close(trie, &mut self.scratch);
         }
-        self.state(attach)
+        self.start = self.state(attach);
+        self.start
+    }
+
+    /// The state after one more input, if that transition was made before.
+    #[inline]
+    pub fn known_step(&self, state: StateId, class: Class) -> Option<StateId> {
+        self.states[state as usize].next.get(class as usize).copied().filter(|next| *next != UNKNOWN)
     }
 
     /// The state after one more input; `attach` makes the matcher's part of a new state from its trie nodes.
@@ -204,10 +221,7 @@ impl<T> PathCache<T> {
         class: Class,
         attach: &mut impl FnMut(&[TrieNode]) -> T,
     ) -> StateId {
-        match self.states[state as usize].next.get(class as usize) {
-            Some(next) if *next != UNKNOWN => *next,
-            _ => self.make(trie, state, class, attach),
-        }
+        self.known_step(state, class).unwrap_or_else(|| self.make(trie, state, class, attach))
     }
 
     #[cold]
@@ -282,6 +296,7 @@ impl<T> PathCache<T> {
         self.by_nodes.clear();
         self.bytes = self.input_bytes + self.plain.len() * size_of::<[Class; 2]>();
         self.clear_count += 1;
+        self.start = UNKNOWN;
         self.scratch.clear();
         self.state(attach); // DEAD
         for (at, id) in open.iter_mut().enumerate() {

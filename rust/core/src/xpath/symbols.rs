@@ -4,10 +4,11 @@
 //! has its own distinct names; [`DocumentSymbols`] says, once per document, which tests each of its names passes.
 
 use super::alternatives::{Alternatives, link};
-use crate::document::{Document, is_same};
+use crate::document::{Document, Name, is_same};
 use foldhash::fast::FixedState;
 use hashbrown::{Equivalent, HashMap};
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
 
 /// The number of a name test in a population's table.
 pub type Symbol = u32;
@@ -163,7 +164,7 @@ impl SymbolTable for Symbols {
 }
 
 /// For each name of one document (by its number in [`Document::names`]), the tests of one population that it passes.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DocumentSymbols {
     /// Number of the test of the expanded name, or [`NO_SYMBOL`].
     pub expanded: Vec<Symbol>,
@@ -183,14 +184,44 @@ impl DocumentSymbols {
 
     /// As [`Self::new`], reusing the memory of an earlier document.
     pub fn fill(&mut self, document: &Document, table: &impl SymbolTable) {
+        self.clear();
+        self.extend(document.names(), table);
+    }
+
+    /// As [`Self::fill`], without looking up names that earlier documents had. A cache serves one unchanging table.
+    pub fn fill_cached(&mut self, document: &Document, table: &impl SymbolTable, cache: &mut SymbolCache) {
+        let names = document.names();
+        if names.len() > CACHED_NAMES {
+            return self.fill(document, table);
+        }
+        self.clear();
+        for (number, name) in names.iter().enumerate() {
+            if let Some(known) = cache.names.get(&name.address()) {
+                self.expanded.push(known.expanded);
+                if !known.others.is_empty() {
+                    self.others.extend_from_slice(&cache.others[known.others.clone()]);
+                }
+                self.ends.push(self.others.len() as u32);
+            } else {
+                self.extend(std::slice::from_ref(name), table);
+                cache.insert(name, self.expanded[number], self.others(number));
+            }
+        }
+    }
+
+    #[inline]
+    fn clear(&mut self) {
         self.expanded.clear();
         self.others.clear();
         self.ends.clear();
+    }
+
+    fn extend(&mut self, names: &[Name], table: &impl SymbolTable) {
         let has_alternatives = !table.alternatives().is_empty();
         // Names that follow one another mostly share a namespace.
         let (mut last, mut beginnings) = (None, Vec::new());
         let mut found = Vec::new();
-        for name in document.names() {
+        for name in names {
             let (uri, local) = (&*name.uri, &*name.local);
             let expanded = table.find(NameTest::Expanded(uri, local));
             let namespace = table.find(NameTest::Namespace(uri));
@@ -239,5 +270,67 @@ impl DocumentSymbols {
     pub fn passes(&self, name: u32, symbol: Symbol) -> bool {
         let name = name as usize;
         self.expanded[name] == symbol || (!self.others.is_empty() && self.others(name).contains(&symbol))
+    }
+}
+
+/// Documents with more names bypass the cache.
+const CACHED_NAMES: usize = 2048;
+/// What a cache may hold before it starts afresh, and what a name takes in it besides its text.
+const CACHE_BYTES: usize = 1 << 20;
+const CACHED_NAME_BYTES: usize = 128;
+
+/// The tests that names pass, by the address of the name: a parser gives the same [`Name`] to all its documents.
+#[derive(Debug, Default)]
+pub struct SymbolCache {
+    names: HashMap<usize, CachedName, FixedState>,
+    others: Vec<Symbol>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct CachedName {
+    /// Keeps the address from being given to another name.
+    _name: Name,
+    expanded: Symbol,
+    others: Range<usize>,
+}
+
+impl SymbolCache {
+    #[cold]
+    fn insert(&mut self, name: &Name, expanded: Symbol, others: &[Symbol]) {
+        if self.bytes > CACHE_BYTES {
+            *self = SymbolCache::default();
+        }
+        self.bytes += CACHED_NAME_BYTES + name.prefix.len() + name.local.len() + name.uri.len() + size_of_val(others);
+        let start = self.others.len();
+        self.others.extend_from_slice(others);
+        self.names
+            .insert(name.address(), CachedName { _name: name.clone(), expanded, others: start..self.others.len() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::{Limits, Parser};
+
+    #[test]
+    fn cached_symbols_equal_those_looked_up() {
+        let mut table = Symbols::default();
+        for test in [NameTest::Expanded("u1", "a"), NameTest::Local("b2"), NameTest::Namespace("u2")] {
+            table.intern(test);
+        }
+        let (mut symbols, mut cache) = (DocumentSymbols::default(), SymbolCache::default());
+        // Each parser frees its names, and together they overflow the cache.
+        for round in 0..2000 {
+            let mut parser = Parser::new(Limits::default());
+            for number in round..round + 5 {
+                let text = format!("<a xmlns='u{}' a=''><b{}/></a>", number % 3, number % 4);
+                let document = parser.parse_str(&text).expect("well-formed");
+                symbols.fill_cached(&document, &table, &mut cache);
+                assert_eq!(symbols, DocumentSymbols::new(&document, &table), "{text}");
+            }
+        }
+        assert!(cache.names.len() <= CACHE_BYTES / CACHED_NAME_BYTES);
     }
 }

@@ -21,7 +21,7 @@ use super::plan::{ConditionId, Operators, PathId, StreamId};
 use super::segment::{Plan, Segment, Strategy, SubscriberId};
 use super::walk::Walk;
 use crate::document::{Document, NodeId, Serializer};
-use crate::xpath::symbols::DocumentSymbols;
+use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
 use std::ops::Range;
 
 /// Bytes that the path cache of one worker may use.
@@ -76,6 +76,7 @@ pub struct Worker {
     /// Whether the walk found the nodes of all paths.
     is_walked: bool,
     symbols: DocumentSymbols,
+    symbol_cache: SymbolCache,
     streams: Vec<Nodes>,
     verdicts: Vec<Verdict>,
     /// Work for which a stream's values were looked up among the constants.
@@ -118,6 +119,7 @@ impl Default for Worker {
             walk: Walk::new(PATH_CACHE_BYTES),
             is_walked: false,
             symbols: DocumentSymbols::default(),
+            symbol_cache: SymbolCache::default(),
             streams: Vec::new(),
             verdicts: Vec::new(),
             probed: Vec::new(),
@@ -194,7 +196,7 @@ impl<'a> Execution<'a> {
         worker.not_numeric.resize(operators.streams().len(), None);
         worker.verdicts.resize_with(operators.conditions().len(), Verdict::default);
         if !std::mem::take(&mut worker.goes_on) {
-            worker.symbols.fill(document, &operators.symbols);
+            worker.symbols.fill_cached(document, &operators.symbols, &mut worker.symbol_cache);
             worker.is_walked = worker.walk.walk(population.automaton(), document, &worker.symbols);
         }
         let is_walked = worker.is_walked;
