@@ -1,12 +1,17 @@
 //! Documents: the scanner agrees with the oracle on every instruction set, no input makes the reader or the splitter
 //! panic, and what is read survives being written and read again.
 //!
-//! `cargo +nightly fuzz run document` in this folder.
+//! `cargo +nightly fuzz run --fuzz-dir . document` in this folder.
 #![no_main]
 
+// Instrumenting the whole core would take several times as long to build.
+#[allow(unused)]
+#[path = "../../core/src/document/mod.rs"]
+mod document;
+
+use document::oracle::{Comparison, tight_limits};
+use document::{Limits, Splitter, parse, parse_str, serialize};
 use libfuzzer_sys::fuzz_target;
-use sardonyx_core::document::oracle::{Comparison, tight_limits};
-use sardonyx_core::document::{Limits, Splitter, canonical, parse, parse_str, serialize};
 
 fuzz_target!(|input: &[u8]| {
     let limits = Limits::default();
@@ -19,8 +24,14 @@ fuzz_target!(|input: &[u8]| {
     }
     if let Ok(document) = parse(input, &limits) {
         let again = parse_str(&serialize(&document, 0), &limits).expect("serialized text is well-formed");
-        assert_eq!(canonical(&again), canonical(&document));
         assert_eq!(again.len(), document.len());
+        // Redundant namespace declarations are not written, so the namespaces in scope are compared.
+        for id in 0..document.len() as u32 {
+            let [before, after] = [&document, &again].map(|tree| {
+                (tree.node(id).kind, tree.node(id).parent, tree.name(id), tree.string_value(id), tree.namespaces(id))
+            });
+            assert_eq!(before, after);
+        }
     }
     for record in Splitter::new(input, "a", limits) {
         let _ = record;

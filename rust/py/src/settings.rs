@@ -143,7 +143,7 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Payload {
 impl Payload {
     /// Parses it.
     pub(crate) fn parse(&self, limits: &Limits) -> Result<Document, Failed> {
-        self.parse_with(&mut Parser::new(limits.clone()))
+        Parser::with_cached(limits, |parser| self.parse_with(parser))
     }
 
     /// Parses it with a parser that may have read others before.

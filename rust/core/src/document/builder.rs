@@ -1,6 +1,7 @@
 //! Builds the tree from events in document order.
 
 use std::hash::BuildHasher;
+use std::sync::LazyLock;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
@@ -40,6 +41,8 @@ const FREE_NAME_BYTES: usize = 256 << 10;
 /// Distinct names that most documents stay below.
 const NAMES_EXPECTED: usize = 56;
 
+static EMPTY_NAME: LazyLock<Name> = LazyLock::new(|| Name::new("", "", ""));
+
 #[inline]
 fn name_bytes(name: &Name) -> usize {
     NAME_BYTES + name.prefix.len() + name.local.len() + name.uri.len()
@@ -55,7 +58,7 @@ impl TreeBuilder {
     /// A builder for an input of about `input_bytes` bytes.
     pub fn new(input_bytes: usize) -> Self {
         let mut names = Vec::with_capacity(NAMES_EXPECTED);
-        names.push(Name::new("", "", ""));
+        names.push(EMPTY_NAME.clone());
         Self::reusing(Document {
             nodes: Vec::with_capacity((input_bytes / 8).min(1 << 16) + 8),
             names,

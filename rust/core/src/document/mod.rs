@@ -21,7 +21,7 @@ mod limits;
 mod location;
 mod markup;
 mod names;
-#[cfg(any(test, feature = "oracle"))]
+#[cfg(any(test, fuzzing))]
 pub mod oracle;
 mod parser;
 mod reader;

@@ -61,10 +61,15 @@ struct Stamped {
     value: u32,
 }
 
+/// The first bytes of an entry's name, and the length of all of it.
+#[derive(Debug, Default)]
+struct Head {
+    block: Block,
+    len: usize,
+}
+
 #[derive(Debug)]
 struct Entry {
-    /// The first bytes of the name.
-    head: Block,
     start: u32,
     len: u32,
     role: Role,
@@ -73,12 +78,10 @@ struct Entry {
     /// The entry of the prefix.
     prefix: u32,
     /// The last element that had this name as an attribute.
-    seen: u64,
+    seen: u32,
     /// By usage: the number of the name in the document, and the binding that it had last.
     numbers: [Stamped; 2],
     bindings: [u32; 2],
-    /// The namespace that this name stands for as a prefix.
-    namespace: Stamped,
 }
 
 #[derive(Debug)]
@@ -96,6 +99,8 @@ const NO_NAMESPACE: u32 = u32::MAX;
 const NO_BINDING: u32 = u32::MAX;
 
 const SLOTS: usize = 1 << 12;
+/// Entries that get a [`Head`]; later ones are compared like long names.
+const HEADS: usize = 1 << 12;
 
 /// What an entry or a binding takes besides its text, and what the cache may keep beyond one document.
 const ITEM_BYTES: usize = 128;
@@ -106,11 +111,14 @@ const KEPT_BYTES: usize = 4 << 20;
 pub(super) struct NameCache {
     text: String,
     entries: Vec<Entry>,
+    heads: Vec<Head>,
+    /// By entry: the namespace that it stands for as a prefix.
+    prefixes: Vec<Stamped>,
     /// A direct-mapped cache of `table` under a weak hash. A collision costs one lookup there.
     slots: Box<[u16; SLOTS]>,
     table: HashTable<u32>,
     bindings: Vec<Binding>,
-    /// By entry and namespace.
+    /// By entry and namespace: the bindings of entries that have more than one.
     binding_table: HashMap<(u32, u32), u32, RandomState>,
     namespaces: HashTable<u32>,
     /// Seeded at random, so that names cannot be chosen to collide; nothing depends on the order of the tables.
@@ -119,17 +127,13 @@ pub(super) struct NameCache {
     /// Changes whenever the numbers of names become invalid.
     epoch: u32,
     /// Number of the element last opened, over all documents.
-    element: u64,
+    element: u32,
 }
 
 impl Entry {
     fn new(name: &str, start: u32, role: Role, prefix: u32) -> Entry {
-        let mut head = [0; LANES];
-        let kept = name.len().min(LANES);
-        head[..kept].copy_from_slice(&name.as_bytes()[..kept]);
-        let (numbers, namespace) = Default::default();
-        let len = name.len() as u32;
-        Entry { head, start, len, role, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2], namespace }
+        let (len, numbers) = (name.len() as u32, Default::default());
+        Entry { start, len, role, next: [0; 3], prefix, seen: 0, numbers, bindings: [NO_BINDING; 2] }
     }
 
     #[inline]
@@ -143,6 +147,8 @@ impl Default for NameCache {
         NameCache {
             text: String::new(),
             entries: vec![Entry::new("", 0, Role::Plain, NO_PREFIX)],
+            heads: vec![Head::default()],
+            prefixes: vec![Stamped::default()],
             slots: Box::new([0; SLOTS]),
             table: HashTable::new(),
             bindings: Vec::new(),
@@ -170,11 +176,17 @@ impl NameCache {
     /// Ends a document.
     #[inline]
     pub(super) fn finish(&mut self) {
-        // No document has enough tags to use up the other half of the epochs.
-        if self.bytes > KEPT_BYTES || self.epoch > u32::MAX / 2 {
+        // No document has enough tags to use up the rest of these counters.
+        if self.is_full() || self.epoch.max(self.element) > 1 << 28 {
             *self = NameCache::default();
         }
         self.forget_numbers();
+    }
+
+    /// Whether it holds more than it may keep.
+    #[inline]
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes > KEPT_BYTES
     }
 
     /// To be called when names were removed from the document.
@@ -216,24 +228,26 @@ impl NameCache {
         Some(entry)
     }
 
-    /// The length of an entry's name, if a block starts with all of it.
+    /// The length of an entry's name, if its head holds all of it and a block starts with it.
     #[inline(always)]
     pub(super) fn starts(&self, simd: impl Simd, block: &Block, entry: u32) -> Option<usize> {
-        let entry = &self.entries[entry as usize];
-        (common_prefix(simd, &entry.head, block) >= entry.len as usize).then_some(entry.len as usize)
+        let head = self.heads.get(entry as usize)?;
+        (common_prefix(simd, &head.block, block) >= head.len).then_some(head.len)
     }
 
     /// The offset after an entry's name, if the input continues with it at `at`.
     #[inline(always)]
     pub(super) fn expect(&self, simd: impl Simd, input: Padded<'_>, at: usize, entry: u32) -> Option<usize> {
-        let entry = &self.entries[entry as usize];
-        let (len, common) = (entry.len as usize, common_prefix(simd, &entry.head, input.block(at)));
-        (common >= len || (common == LANES && self.is_long_name(entry, input.text, at))).then_some(at + len)
+        match self.starts(simd, input.block(at), entry) {
+            Some(len) => Some(at + len),
+            None => self.expect_long(input.text, at, entry),
+        }
     }
 
     #[cold]
-    fn is_long_name(&self, entry: &Entry, text: &str, at: usize) -> bool {
-        text.as_bytes()[at..].starts_with(entry.text(&self.text).as_bytes())
+    fn expect_long(&self, text: &str, at: usize, entry: u32) -> Option<usize> {
+        let name = self.text(entry).as_bytes();
+        text.as_bytes()[at..].starts_with(name).then_some(at + name.len())
     }
 
     /// The entry of a qualified name; `None` if the text is not one.
@@ -257,6 +271,12 @@ impl NameCache {
         let at = self.entries.len() as u32;
         self.entries.push(Entry::new(name, u32::try_from(self.text.len()).ok()?, role, prefix));
         self.text.push_str(name);
+        if self.heads.len() < HEADS {
+            let (mut block, kept) = ([0; LANES], name.len().min(LANES));
+            block[..kept].copy_from_slice(&name.as_bytes()[..kept]);
+            self.heads.push(Head { block, len: name.len() });
+        }
+        self.prefixes.resize(self.prefixes.len().max(prefix as usize + 1), Stamped::default());
         self.bytes += ITEM_BYTES + name.len();
         self.table.insert_unique(hash, at, |at| self.hasher.hash_one(self.entries[*at as usize].text(&self.text)));
         Some(at)
@@ -352,7 +372,7 @@ impl NameCache {
         let namespace = if prefix == NO_PREFIX && usage == Usage::Attribute {
             NO_NAMESPACE
         } else {
-            match self.valid(self.entries[prefix as usize].namespace, scope) {
+            match self.valid(self.prefixes[prefix as usize], scope) {
                 Some(namespace) => namespace,
                 None => self.resolve_prefix(at, scope, builder)?,
             }
@@ -374,9 +394,13 @@ impl NameCache {
     #[cold]
     fn resolve_prefix(&mut self, at: u32, scope: u32, builder: &TreeBuilder) -> Option<u32> {
         let uri = builder.resolve(scope, self.prefix(at))?;
-        let value = if uri.is_empty() { NO_NAMESPACE } else { self.namespace(at, uri) };
         let prefix = self.entries[at as usize].prefix;
-        self.entries[prefix as usize].namespace = Stamped { epoch: self.epoch, scope, value };
+        let value = match self.bindings.get(self.prefixes[prefix as usize].value as usize) {
+            _ if uri.is_empty() => NO_NAMESPACE,
+            Some(last) if *last.name.uri == *uri => last.namespace,
+            _ => self.namespace(at, uri),
+        };
+        self.prefixes[prefix as usize] = Stamped { epoch: self.epoch, scope, value };
         Some(value)
     }
 
@@ -397,6 +421,10 @@ impl NameCache {
         if let Some(known) = self.binding_table.get(&(at, namespace)) {
             return *known;
         }
+        let only = self.entries[at as usize].bindings[0];
+        if self.bindings.get(only as usize).is_some_and(|only| only.namespace == namespace) {
+            return only;
+        }
         let uri = self.bindings.get(namespace as usize).map_or("", |first| &first.name.uri);
         self.bind(at, namespace, Name::new(self.prefix(at), self.local(at), uri))
     }
@@ -405,7 +433,33 @@ impl NameCache {
         let binding = self.bindings.len() as u32;
         self.bytes += ITEM_BYTES + self.text(at).len() + name.uri.len();
         self.bindings.push(Binding { name, namespace, number: 0 });
-        self.binding_table.insert((at, namespace), binding);
+        let last = &mut self.entries[at as usize].bindings;
+        match self.bindings.get(last[0] as usize) {
+            None => *last = [binding; 2],
+            Some(other) => self.binding_table.extend([((at, other.namespace), last[0]), ((at, namespace), binding)]),
+        }
         binding
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::OnceCell;
+
+    use super::*;
+    use crate::document::reader::{Reading, Scratch};
+    use crate::document::{Backend, Limits};
+
+    #[test]
+    fn cancelled_elements_do_not_fill_the_cache_without_bound() {
+        let children: String = (0..5000).map(|number| format!("<n{number} xmlns=''/>")).collect();
+        let source = format!("<a xmlns='{}'>{children}</a>", "u".repeat(4000));
+        let (limits, dtd) = (Limits::default(), OnceCell::new());
+        let (mut names, mut scratch) = (NameCache::default(), Scratch::default());
+        let mut reading = Reading::new(&source, &limits, &mut names, &mut scratch, &dtd, TreeBuilder::default());
+        reading.read(Backend::default()).expect("well-formed");
+        assert!(names.bytes < 2 * KEPT_BYTES, "{} bytes", names.bytes);
+        names.finish();
+        assert_eq!(names.bytes, 0);
     }
 }

@@ -83,6 +83,8 @@ pub(super) struct Reading<'a, 'p> {
     pub(super) root_seen: bool,
     /// False once the scanner has seen an error ahead.
     pub(super) is_scanning: bool,
+    /// Whether the scanner builds an element before it has seen the whole tag.
+    pub(super) expects_plain_tags: bool,
 }
 
 impl<'a, 'p> Reading<'a, 'p> {
@@ -114,6 +116,7 @@ impl<'a, 'p> Reading<'a, 'p> {
             root_seen: false,
             // Where even the document node is too many, the first token is an error.
             is_scanning: nodes > 0,
+            expects_plain_tags: true,
         }
     }
 
@@ -180,6 +183,7 @@ impl<'a, 'p> Reading<'a, 'p> {
             return Err(DocumentError::malformed(offset, "a second document type declaration found"));
         }
         self.attribute_dtd = self.dtd.get().filter(|dtd| dtd.has_attributes());
+        self.expects_plain_tags = self.attribute_dtd.is_none();
         // Entities and default attributes can make the text longer than the document.
         self.bounds.is_tight = true;
         self.frame.at = end;

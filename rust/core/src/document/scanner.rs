@@ -1,7 +1,7 @@
 //! The vectorised loop over tags and text, which are nearly all of a document.
 //!
 //! It stops before any other token, and before one that is malformed, leaving the tree as it was. The reader takes that
-//! one token with `tokens`, which also words the error, and comes back. No byte is therefore scanned more than three times.
+//! one token with `tokens`, which also words the error, and comes back. No token is tried more than three times.
 
 use super::attributes::RawAttribute;
 use super::chars::{character_reference, is_space};
@@ -148,7 +148,7 @@ impl Reading<'_, '_> {
                 found
             }
         };
-        let plain = if self.attribute_dtd.is_some() {
+        let plain = if !self.expects_plain_tags {
             None
         } else if byte == b'>' {
             self.open_element(raw, offset).map(|_| (at + 1, false))
@@ -210,6 +210,8 @@ impl Reading<'_, '_> {
         }
         if self.builder.cancel_element(names, values) {
             self.names.forget_numbers();
+            // Cancelled names stay in the cache, where no limit of the document counts them.
+            self.expects_plain_tags &= !self.names.is_full();
         }
         None
     }

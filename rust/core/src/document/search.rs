@@ -92,10 +92,18 @@ impl<'a> Padded<'a> {
 
     #[inline(always)]
     pub(super) fn window(self, at: usize) -> &'a Window {
-        if let Some(window) = self.text.as_bytes().get(at..).and_then(<[u8]>::first_chunk) {
+        // Offsets in documents have 32 bits, so the sum needs no overflow check.
+        debug_assert!(u32::try_from(at).is_ok());
+        let at = at as u32 as usize;
+        if let Some(window) = self.text.as_bytes().get(at..at + WINDOW).and_then(<[u8]>::first_chunk) {
             return window;
         }
         unlikely();
+        self.last_window(at)
+    }
+
+    #[inline(always)]
+    fn last_window(self, at: usize) -> &'a Window {
         let left = self.text.len().saturating_sub(at).min(WINDOW);
         self.tail.0[WINDOW - left..].first_chunk().unwrap_or(&[PADDING; WINDOW])
     }
@@ -159,7 +167,7 @@ impl Kernel for Forbidden<'_> {
             }
         }
         let at = blocks.len() * LANES;
-        first_forbidden(text, at, suspects(simd, self.0.block(at)))
+        first_forbidden(text, at, suspects(simd, block_in(self.0.last_window(at), 0)))
     }
 }
 
