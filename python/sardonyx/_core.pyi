@@ -329,7 +329,7 @@ class JoinSegment:
 class JoinPlan:
     """How the joins of an index are partitioned, after a `former` plan. `settings` are empty states. Thread-safe."""
 
-    def __new__(cls, index: Index, former: bytes | None, may_change: bool) -> JoinPlan: ...
+    def __new__(cls, index: Index, former: bytes | None, may_change: bool, lost: int = 0) -> JoinPlan: ...
     @property
     def saved(self) -> bytes:
         """The plan, as `former` for this index or the next."""
@@ -339,8 +339,10 @@ class JoinPlan:
     @property
     def restarted(self) -> list[str]:
         """Those that the former plan partitioned, and that start from empty state."""
-    def route(self, settings: JoinState, table: Any, buckets: int, arrival_us: int) -> tuple[list[bytes], Any]:
-        """From a table of witnesses, a parcel for each bucket and the serial one; and refused documents."""
+    def route(
+        self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int
+    ) -> tuple[int, list[bytes], Any]:
+        """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, and refusals."""
     def bucket(
         self,
         settings: JoinState,
@@ -361,7 +363,7 @@ class JoinPlan:
 class JoinBucket:
     """One batch in one bucket. Not thread-safe."""
 
-    def next_chunk(self) -> dict[str, Any] | None:
+    def next_chunk(self, most_bytes: int) -> dict[str, Any] | None:
         """Join more documents: `document_ids`, and `unique` and `repeated` as `JoinState.hear` gives them."""
     def finish(self) -> dict[str, Any]:
         """The new `segment`, `clock_us`, `hot_keys` and counters."""

@@ -9,9 +9,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 pytest.importorskip("pyspark")
-from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
+from sardonyx import Broker, Document, JoinSettings, Limits, Subscription, _core
 from sardonyx.errors import JoinStateError
 from sardonyx.generations import publish_generation
+from sardonyx.spark.joins import rows
 from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
@@ -120,6 +121,46 @@ def test_only_partners_are_loaded(tmp_path):
         both.publish(documents("ship", ["3/3"], 20) + documents("bill", ["4/4"], 20, "<unit>EUR</unit>")).total() == 2
     )
     assert both.cluster.counts["join_loaded_units"] == 2
+
+
+def test_many_joins_share_keys_but_not_those_of_shorter_windows(tmp_path):
+    def query(fields, window):
+        left, right = ("".join(f"[{field}->{field}{side}]" for field in fields) for side in "12")
+        return f"/order{left} JOIN{{{' AND '.join(f'{field}1 = {field}2' for field in fields)}, {window}}} /ship{right}"
+
+    singles, fields = [query(field, 5) for field in "abcd"], "<a>1</a><b>2</b><c>3</c><d>4</d>"
+    both = Both(tmp_path, *singles, query("ab", 5), query("bcd", 3), query(["a", "id"], "INF"), buckets=64)
+    both.publish(documents("order", range(100), 0, fields))
+    assert both.cluster.counts["join_state_units"] <= 500
+    both.change(joins(query("ab", 5), query(["a", "id"], "INF")))
+    assert both.publish(documents("ship", [7], 1, fields)).total() == 101
+    before = both.cluster.counts["join_loaded_units"]
+    both.change(joins(query(["a", "id"], "INF")))
+    assert both.publish(documents("ship", [8], 2, fields)).total() == 1
+    assert both.cluster.counts["join_loaded_units"] == before + 1
+
+
+def test_packets_are_bounded_with_many_copies_and_many_derived_matches(tmp_path, monkeypatch):
+    monkeypatch.setattr(task, "PACKET_BYTES", 20_000)
+    monkeypatch.setattr(rows, "DERIVED_BYTES", 20_000)
+    both = Both(tmp_path)
+    both.change([*joins(FOREVER, "/ship PUBLISH p"), *(Subscription(str(n), "/result") for n in range(20))])
+    many = documents("order", [0] * 200, 0, "".join(f"<id>{n}</id>" for n in range(50)))
+    assert both.publish(many + documents("ship", ["none"] * 300, 1)).total() == 300 * 21
+    assert both.cluster.largest_packet < 60_000
+
+
+def test_too_many_copies_of_a_document_are_one_dead_letter(tmp_path):
+    cluster = Both(tmp_path, FOREVER, settings=JoinSettings(state_bytes=100_000), buckets=30).cluster
+    found = cluster.publish(documents("order", [0], 0, "".join(f"<id>{n}</id>" for n in range(200))))
+    assert [row[2] for row in found.elements()] == ["state_limit"]
+
+
+def test_after_a_lost_plan_joins_start_from_empty_state(tmp_path):
+    cluster = Both(tmp_path, FOREVER).cluster
+    cluster.publish(documents("order", [1], 0))
+    cluster.saved = _core.JoinPlan(cluster.index, None, may_change=True, lost=1).saved
+    assert not cluster.publish(documents("ship", [1], 1))
 
 
 def test_the_entries_of_a_large_document_are_spread_and_not_copied(tmp_path):

@@ -73,9 +73,16 @@ pub(crate) struct JoinPlan {
 #[pymethods]
 impl JoinPlan {
     #[new]
-    fn new(py: Python<'_>, index: &Index, former: Option<PyBackedBytes>, may_change: bool) -> PyResult<JoinPlan> {
+    #[pyo3(signature = (index, former, may_change, lost=0))]
+    fn new(
+        py: Python<'_>,
+        index: &Index,
+        former: Option<PyBackedBytes>,
+        may_change: bool,
+        lost: u64,
+    ) -> PyResult<JoinPlan> {
         work(py, || {
-            let plan = Plan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change);
+            let plan = Plan::new(index.subscriptions().joins().snapshot(), former.as_deref(), may_change, lost);
             Ok(JoinPlan { plan: Arc::new(plan.map_err(malformed)?), output_bytes: index.output_bytes() })
         })
     }
@@ -102,16 +109,24 @@ impl JoinPlan {
         table: Batches,
         buckets: NonZeroU32,
         arrival_us: i64,
-    ) -> PyResult<(Vec<Vec<u8>>, Bound<'py, PyAny>)> {
+        parcel_bytes: usize,
+    ) -> PyResult<(usize, Vec<Vec<u8>>, Bound<'py, PyAny>)> {
+        let mut taken = 0;
         let rows = table.0.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
         let (parcels, errors) = work(py, || {
             let messages = rows.iter().flat_map(|rows| rows.messages(self.plan.population(), arrival_us));
-            let routed = route(&self.plan, &settings.session.settings(), buckets.get(), messages);
+            let routed = route(
+                &self.plan,
+                &settings.session.settings(),
+                buckets.get(),
+                parcel_bytes,
+                messages.inspect(|_| taken += 1),
+            );
             let ((parcels, refused), mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
             refused.iter().for_each(|(number, refusal)| errors.add(*number, None, &refusal.into()));
             Ok((parcels, errors.finish().map_err(arrow_error)?))
         })?;
-        Ok((parcels, errors.to_pyarrow(py)?))
+        Ok((taken, parcels, errors.to_pyarrow(py)?))
     }
 
     #[allow(clippy::too_many_arguments)] // they are Python's
@@ -159,9 +174,9 @@ fn finished() -> Failed {
 
 #[pymethods]
 impl JoinBucket {
-    fn next_chunk<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyDict>>> {
+    fn next_chunk<'py>(&mut self, py: Python<'py>, most_bytes: usize) -> PyResult<Option<Bound<'py, PyDict>>> {
         let chunk = work(py, || {
-            let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk().map_err(malformed)? else {
+            let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk(most_bytes).map_err(malformed)? else {
                 return Ok(None);
             };
             let tables = |outcome| outcome_tables(outcome, ErrorTable::default());

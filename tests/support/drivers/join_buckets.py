@@ -92,6 +92,7 @@ class Cluster:
             state = None if as_table else BucketState(self.stores[label], self.folder / str(label))
             for _, kind, content in task.join(label, [packet for packet in sent if packet[0] == label], state):
                 found[kind].append(content)
+        self.largest_packet = max(map(len, [*(packet[2] for packet in sent), *found[stages.UNIQUE]]))
         self.reports = [json.loads(report) for report in found[stages.REPORT]]
         self.counts = sum((Counter(report.get("counts")) for report in self.reports), Counter())
         unique, repeated = (

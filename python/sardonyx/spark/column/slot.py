@@ -20,7 +20,7 @@ __all__ = ["Slot"]
 
 
 class Slot:
-    """Put it into closures, `bind` their DataFrame, and `fill` it in `foreachBatch`. For one query at a time."""
+    """Put it into small closures, `bind` their DataFrame, and `fill` it in `foreachBatch`. For one query at a time."""
 
     def __init__(self, name: str | None = None) -> None:
         self.name = name or f"sardonyx.slot.{uuid.uuid4().hex}"
@@ -37,8 +37,7 @@ class Slot:
             for expression in (each for root in _items(node.expressions()) for each in _tree(root)):
                 if expression.nodeName() == "PythonUDF":
                     function = expression.func()
-                    # A large closure is itself a broadcast, and may hold the slot too.
-                    if len(function.broadcastVars()) or self.name.encode() in function.command().toArray(of_bytes):
+                    if self.name.encode() in function.command().toArray(of_bytes):
                         self._lists.append(function.broadcastVars())
 
     def fill(self, value: object) -> None:

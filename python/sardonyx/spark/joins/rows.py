@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import pyarrow as pa
@@ -18,20 +18,27 @@ from sardonyx.spark.worker import structs
 
 __all__ = ["error_rows", "joined_rows"]
 
+DERIVED_BYTES = 1024 * 1024
+"""Derived documents are matched in portions whose rows have about this size."""
+
 
 def joined_rows(
     index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds
-) -> list[pa.RecordBatch]:
+) -> Iterator[pa.RecordBatch]:
     """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
     notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
     ids = notifications.column("document_ids")
     # Every notification is of one document at least; offsets of a slice do not start at 0.
     last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
-    rows = [_rows(notifications, document_id=last), error_rows(document_ids, errors)]
-    derived = said["derived"]
-    for shares, start, end in sharing(derived.column("document").to_pylist()):
-        rows += _matched(index, derived.slice(start, end - start), shares, rule)
-    return rows
+    yield _rows(notifications, document_id=last)
+    yield error_rows(document_ids, errors)
+    derived, count = said["derived"], 16
+    for shares, first, end in sharing(derived.column("document").to_pylist()):
+        rest = derived.slice(first, end - first)
+        while part := rest.slice(0, count):
+            yield from (rows := list(_matched(index, part, shares, rule)))
+            rest = rest.slice(len(part))
+            count = max(1, min(2 * count, len(part) * DERIVED_BYTES // (1 + sum(each.nbytes for each in rows))))
 
 
 def _matched(

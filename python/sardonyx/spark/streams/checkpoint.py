@@ -158,7 +158,8 @@ class Checkpoint:
 
     def _choose(self, joins: bool, wanted: JoinsOn | None) -> JoinsOn:
         check_joins_on(wanted or "driver")
-        chosen = self._recorded().get("joins_on", "driver") if pinned_batches(self.folder) else wanted or "driver"
+        default: JoinsOn = "driver" if wanted is None or pinned_batches(self.folder) else wanted
+        chosen: JoinsOn = self._recorded().get("joins_on", default)
         if wanted not in (None, chosen):
             _LOG.warning("%s continues to join on the %s: joins_on applies to new checkpoints", self.folder, chosen)
         if chosen == "executors" and not joins:

@@ -46,7 +46,7 @@ class BatchLog:
             _LOG.warning("%s lacks earlier batches; continuing, as allow_state_loss asks", self._folder)
         plan = before.get("plan")
         if before.get("content_hash") != generation.content_hash and (plan or generation.joins):
-            plan = self._next_plan(plan, generation)
+            plan = self._next_plan(plan, generation, batch_id)
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
         record["arrival_us"] = time.time_ns() // 1000
         self._folder.write_json(f"batch-{batch_id}.json", record)
@@ -60,9 +60,9 @@ class BatchLog:
             raise self._unusable(name)
         return saved
 
-    def _next_plan(self, former: str | None, generation: Generation) -> str:
+    def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> str:
         index = _core.Index.load(generation.path, verify=False)
-        plan = _core.JoinPlan(index, None if former is None else self.plan(former), may_change=True)
+        plan = _core.JoinPlan(index, None if former is None else self.plan(former), may_change=True, lost=batch_id)
         for subscription_id in plan.restarted:
             _LOG.warning(
                 "join %r starts again from empty state, in one task: a new join publishes a stream that it reads",
@@ -94,7 +94,7 @@ class BatchLog:
     def _unusable(self, name: str) -> JoinStateError:
         return JoinStateError(
             f"{self._folder}: {name} is missing or damaged. Restore it, or remove the folder and set allow_state_loss "
-            "for one run: joins may then miss earlier documents"
+            "for one run: then joins start from empty state"
         )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pandas as pd
+from pyspark import TaskContext
 from pyspark.sql.streaming import StatefulProcessor, StatefulProcessorHandle
 
 from sardonyx.spark.column.slot import Slot
@@ -26,8 +27,9 @@ class BucketProcessor(StatefulProcessor):
 
     def handleInputRows(self, key: Any, rows: Iterator[pd.DataFrame], timerValues: Any) -> Iterator[pd.DataFrame]:  # noqa: N802, N803, ARG002
         """Join the packets of one bucket."""
-        label = int(key[0])
-        state = BucketState(self._store, scratch_directory() / "sardonyx-segments" / f"{self._slot.name}.{label}")
+        label, task = int(key[0]), TaskContext.get()
+        query = (task and task.getLocalProperty("sql.streaming.queryId")) or self._slot.name
+        state = BucketState(self._store, scratch_directory() / "sardonyx-segments" / f"{query}.{label}")
         packets = (packet for frame in rows for packet in frame.itertuples(index=False, name=None))
         for packet in self._slot.value().join(label, packets, state):
             yield pd.DataFrame([packet], columns=["label", "kind", "content"])

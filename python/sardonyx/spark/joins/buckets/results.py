@@ -31,7 +31,10 @@ def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
     reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
     rows = of_kind(UNIQUE).mapInArrow(unpack, JOINED)
     if any(report["has_repeated"] for report in reports):
-        rows = rows.union(of_kind(REPEATED).mapInArrow(unpack, JOINED).distinct())
+        repeated = of_kind(REPEATED).mapInArrow(unpack, JOINED).selectExpr("*", "error.kind")
+        rows = rows.union(
+            repeated.dropDuplicates(["document_id", "subscription_id", "notification_id", "kind"]).drop("kind")
+        )
     return rows, reports
 
 

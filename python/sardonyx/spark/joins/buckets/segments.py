@@ -10,7 +10,6 @@ import json
 import os
 import shutil
 import tempfile
-import time
 import uuid
 from collections import defaultdict
 from collections.abc import Mapping
@@ -34,7 +33,7 @@ LARGE_BYTES = 16 * 1024 * 1024
 """`MERGED` segments of similar size become one, until they are this large."""
 
 IDLE_S = 3600
-"""The cache of a bucket that has not run on an executor for so long is deleted."""
+"""The cache of a bucket that stopped running on an executor so long before the others is deleted."""
 
 _COUNTERS = ("documents", "late_documents", "repetitions", "loaded_units")
 
@@ -80,6 +79,7 @@ class BucketState:
         self._entries: dict[str, _Entry] = dict(self._head["segments"])
         self._new: dict[str, pa.Buffer] = {}
         cache.mkdir(parents=True, exist_ok=True)
+        self._last_run = cache.stat().st_mtime
         os.utime(cache)
 
     def segments(self) -> list[_core.JoinSegment]:
@@ -184,7 +184,7 @@ class BucketState:
             for name in set(os.listdir(self._cache)) - self._entries.keys():
                 (self._cache / name).unlink()
             for other in self._cache.parent.iterdir():
-                if other.stat().st_mtime < time.time() - IDLE_S:
+                if other.stat().st_mtime < self._last_run - IDLE_S:
                     shutil.rmtree(other, ignore_errors=True)
 
 

@@ -122,6 +122,8 @@ class BucketJoins:
 def _check(spark: SparkSession, is_new: bool) -> None:
     if SPARK < (4, 0) or is_connect(spark):
         raise SettingsError('joins_on="executors" needs Spark 4.0 or later, without Spark Connect, for a stream')
+    if spark.version in ("4.0.0", "4.0.1"):  # some platforms have the fix under these numbers
+        _LOG.warning("Spark %s can fail on large join state (SPARK-53870): use the latest 4.0.x", spark.version)
     # A stream that has run takes the provider from its checkpoint.
     if is_new and "RocksDB" not in str(spark.conf.get(_PROVIDER)):
         raise SettingsError(f'joins_on="executors" needs RocksDB: set {_PROVIDER} to {STATE_STORE[_PROVIDER]}')

@@ -26,6 +26,7 @@ from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scrat
 from sardonyx.spark.joins.frames import FLAT, ROWS
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.task_overhead import reduce_task_overhead
+from sardonyx.spark.versions import SPARK
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
 
 __all__ = ["PACKETS", "REPEATED", "REPORT", "UNIQUE", "BucketTask", "unpack"]
@@ -36,8 +37,11 @@ PACKETS = "label int, kind int, content binary"
 PARCEL, UNIQUE, REPEATED, REPORT = range(4)
 """Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON."""
 
-PARCEL_BYTES = 1024 * 1024
-"""Size at which a parcel is sent, unless all parcels of the task reach `OUTPUT_BYTES` first."""
+PACKET_BYTES = (1024 if SPARK >= (4, 1) else 64) * 1024
+"""Size at which a packet is sent. Older Sparks put 10,000 rows into one Arrow batch, whatever their size."""
+
+ROUTED_DOCUMENTS = 2048
+"""Most documents in one call of the core."""
 
 SPILL_BYTES = 256 * 1024 * 1024
 """A bucket with more input maps it from a temporary file."""
@@ -70,14 +74,16 @@ class BucketTask:
                 yield _batch(full)
 
         for documents, witnesses, errors in self.witnesses.portions(tuple(batch.columns) for batch in batches):
-            parcels, refused = plan.route(settings, witnesses, self.buckets, self.witnesses.arrival_us)
-            for parcel, more in zip(pending.values(), parcels, strict=True):
-                parcel.extend(more)
-            for failed in (errors, refused):
-                if failed.num_rows:
-                    rows = error_rows(documents.column("document_id"), failed)
-                    yield _batch([(_SERIAL, UNIQUE, _pack([rows]))])
-            yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PARCEL_BYTES)
+            start, failures, arrival_us = 0, [errors], self.witnesses.arrival_us
+            while rest := witnesses.slice(start, ROUTED_DOCUMENTS):
+                taken, parcels, refused = plan.route(settings, rest, self.buckets, arrival_us, PACKET_BYTES)
+                start += taken
+                failures.append(refused)
+                for parcel, more in zip(pending.values(), parcels, strict=True):
+                    parcel.extend(more)
+                yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
+            for content in _pack(error_rows(documents.column("document_id"), rows) for rows in failures if rows):
+                yield _batch([(_SERIAL, UNIQUE, content)])
         yield from flush(1)
 
     def join_table(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -96,11 +102,12 @@ class BucketTask:
         settings = _core.JoinState(**self.witnesses.state)
         bucket = plan.bucket(settings, parcels, number, self.buckets, self.witnesses.arrival_us, *earlier)
         has_repeated = False
-        while chunk := bucket.next_chunk():
+        while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             for kind, said in ((UNIQUE, chunk["unique"]), (REPEATED, chunk["repeated"])):
                 if said["notifications"].num_rows or said["errors"].num_rows:
                     has_repeated |= kind == REPEATED
-                    yield label, kind, _pack(joined_rows(index, chunk["document_ids"], said, self.ids))
+                    rows = joined_rows(index, chunk["document_ids"], said, self.ids)
+                    yield from ((label, kind, content) for content in _pack(rows))
         summary = bucket.finish()
         report = {name: summary[name] for name in ("units", "hot_keys")} | {"has_repeated": has_repeated}
         if state is not None:
@@ -180,13 +187,12 @@ def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, Any]:
         return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
 
 
-def _pack(batches: Iterable[pa.RecordBatch]) -> bytes:
-    sink = pa.BufferOutputStream()
-    with pa.ipc.new_stream(sink, ROWS) as writer:
-        for batch in batches:
-            if batch.num_rows:
-                writer.write_batch(batch)
-    return bytes(sink.getvalue())
+def _pack(batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
+    for batch in filter(len, batches):
+        sink = pa.BufferOutputStream()
+        with pa.ipc.new_stream(sink, ROWS) as writer:
+            writer.write_batch(batch)
+        yield bytes(sink.getvalue())
 
 
 def _batch(packets: list[Packet]) -> pa.RecordBatch:

@@ -11,9 +11,8 @@ use crate::join::state::Arrived;
 use crate::join::{Settings, State};
 use std::sync::Arc;
 
-/// A chunk ends after this many documents, or bytes of notifications.
+/// A chunk ends after this many documents.
 const CHUNK_DOCUMENTS: usize = 16_384;
-const CHUNK_BYTES: usize = 8 << 20;
 const NOTIFICATION_BYTES: usize = 128;
 
 /// What a bucket starts from.
@@ -117,13 +116,13 @@ impl Bucket {
         Ok(Bucket { plan, state, parcels, pending, is_serial, is_table, arrival, wanted, summary })
     }
 
-    /// Joins the next documents.
+    /// Joins the next documents, until their notifications have about `most_bytes`.
     ///
     /// # Errors
     /// If the parcels are of another population.
-    pub fn next_chunk(&mut self) -> Read<Option<Chunk>> {
+    pub fn next_chunk(&mut self, most_bytes: usize) -> Read<Option<Chunk>> {
         let (mut chunk, mut bytes, parcels) = (Chunk::default(), 0, self.parcels.clone());
-        while chunk.ids.len() < CHUNK_DOCUMENTS && bytes < CHUNK_BYTES {
+        while chunk.ids.len() < CHUNK_DOCUMENTS && bytes < most_bytes {
             let Some((time, offset)) = self.pending.next() else { break };
             if self.is_table && chunk.ids.len() % 256 == 0 {
                 self.state.advance(time.min(self.arrival - 1));

@@ -8,8 +8,11 @@ use crate::join::query::{QueryKey, Subscription};
 use crate::join::trie::SetTrie;
 use std::sync::Arc;
 
-/// Two patterns get this many keys before queries reuse keys with fewer equalities. Each key costs a copy of a tuple.
+/// Each key costs a copy of a tuple. So once two patterns have this many, a query reuses the key of one with fewer
+/// equalities and no shorter window, whose partners are loaded anyway.
 const OWN_KEYS: usize = 4;
+/// From this many on, it reuses a key whatever its window.
+const MOST_KEYS: usize = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
@@ -27,7 +30,8 @@ pub(super) struct Group {
     side_ids: Map<Vec<OperandId>, usize>,
     /// Sides by their newest operand, which tends to be the least shared.
     by_operand: Map<OperandId, Vec<usize>>,
-    keys: Vec<Vec<EdgeId>>,
+    /// With the longest window of their queries.
+    keys: Vec<(Vec<EdgeId>, i64)>,
     key_ids: SetTrie,
     key_counts: Map<(Option<SourceId>, SourceId), usize>,
     chosen: Map<QueryId, usize>,
@@ -41,15 +45,20 @@ impl Group {
             let may_reuse = inherited.is_none() && *count >= OWN_KEYS;
             let edges = inherited.unwrap_or_else(|| query.edges.to_vec());
             let subsets = self.key_ids.subsets(&edges, &mut 0).into_iter().map(|key| key as usize);
-            let largest = subsets.max_by_key(|key| self.keys[*key].len());
-            largest.filter(|key| may_reuse || self.keys[*key] == edges).unwrap_or_else(|| {
+            let fits = |(key, window): &(Vec<EdgeId>, i64)| {
+                *key == edges || (may_reuse && (*window >= query.window || *count >= MOST_KEYS))
+            };
+            let largest = subsets.filter(|key| fits(&self.keys[*key])).max_by_key(|key| self.keys[*key].0.len());
+            largest.unwrap_or_else(|| {
                 *count += 1;
                 self.key_ids.insert(&edges, self.keys.len() as u32);
-                self.keys.push(edges);
+                self.keys.push((edges, 0));
                 self.keys.len() - 1
             })
         });
-        self.keys[number].clone()
+        let (edges, window) = &mut self.keys[number];
+        *window = query.window.max(*window);
+        edges.clone()
     }
 
     /// Adds a subscription with the key of each of its steps.

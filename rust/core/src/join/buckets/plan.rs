@@ -121,11 +121,12 @@ pub struct Plan {
 
 impl Plan {
     /// Plans a population as the successor of a `former` plan. `may_change`: it may get a successor itself.
+    /// `lost`: at most how many plans came before, if there is no former one; their tuples become garbage.
     ///
     /// # Errors
     /// If `former` is not a saved plan.
-    pub fn new(population: Arc<Population>, former: Option<&[u8]>, may_change: bool) -> Read<Plan> {
-        let (former_version, former) = former.map(decode).transpose()?.unwrap_or_default();
+    pub fn new(population: Arc<Population>, former: Option<&[u8]>, may_change: bool, lost: u64) -> Read<Plan> {
+        let (former_version, former) = former.map(decode).transpose()?.unwrap_or((lost + 1, Entries::new()));
         let next_version = former_version.max(population.version()) + 1;
         let mut version = former_version.max(population.version() + 1);
         let mut names = Names::new(&population);

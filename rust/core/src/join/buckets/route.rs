@@ -7,7 +7,8 @@ use crate::index::bytes::{Read, Reader, Writer};
 use crate::join::Settings;
 use crate::join::publish::{Message, Refusal, unbelievable};
 use crate::join::saved::write_witnesses;
-use crate::join::witnesses::Witnesses;
+use crate::join::state::StateFull;
+use crate::join::witnesses::{UnitWitness, Witnesses};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// This bucket counts the document, and reports it if it is late.
@@ -20,6 +21,8 @@ pub(super) const COPIED: u8 = 4;
 pub(super) const REPEATS: u8 = 8;
 /// Not a document, only a timestamp for the watermark: every bucket gets the largest.
 pub(super) const CLOCK: u8 = 16;
+
+const ROUTED_BYTES: usize = 16 << 20;
 
 /// An entry of a parcel. Entries are joined in this order, whatever order the shuffle delivers them in.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +44,8 @@ impl<'p> Entry<'p> {
     }
 }
 
-/// A parcel for each of `buckets` and for the serial bucket, and the documents whose timestamp is refused.
+/// A parcel for each of `buckets` and for the serial bucket, and the documents that are refused.
+/// Takes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`].
 ///
 /// # Errors
 /// The first among the messages.
@@ -49,25 +53,35 @@ pub fn route<'m>(
     plan: &Plan,
     settings: &Settings,
     buckets: u32,
+    parcel_bytes: usize,
     messages: impl IntoIterator<Item = Read<Message<'m>>>,
 ) -> Read<(Vec<Vec<u8>>, Refused)> {
     let mut parcels: Vec<Writer> = (0..=buckets).map(|_| Writer::default()).collect();
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
     // A timestamp that equals the arrival may still be moved, see `State::stamped`.
     let mut latest = [None; 2];
+    let (mut total, mut largest) = (0, 0);
     for message in messages {
         let message = message?;
         if let Some(refusal) = unbelievable(settings, &message) {
             refused.push((message.number, refusal));
             continue;
         }
-        let Message { stream, id, time, arrival, witnesses, .. } = message;
+        let Message { number, stream, id, time, arrival, witnesses, .. } = message;
         let clock = &mut latest[usize::from(time == arrival)];
         *clock = Some(time).max(*clock);
         let home = bucket_of(xxh3_64(id.as_bytes()), buckets);
         find_targets(plan, buckets, home, &witnesses, &mut targets);
         let first = targets[0].0;
         let is_copied = targets.iter().any(|(bucket, _)| *bucket != first);
+        if is_copied {
+            let tuples = targets.iter().filter_map(|(_, tuple)| witnesses.tuples.get(*tuple));
+            let (needed, limit) = (tuples.map(copy_bytes).sum(), settings.state_bytes);
+            if needed > limit {
+                refused.push((number, Refusal::Full(StateFull { needed, limit })));
+                continue;
+            }
+        }
         let repeats = targets.iter().any(|(bucket, _)| ![first, buckets].contains(bucket))
             && witnesses.tuples.iter().any(|tuple| plan.group(false).repeating.contains(&tuple.source));
         for run in targets.chunk_by(|a, b| a.0 == b.0) {
@@ -79,6 +93,11 @@ pub fn route<'m>(
             let flags = flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum();
             let entry = Entry { document: (time, stream, id), witnesses: &scratch.bytes, flags };
             entry.write(&mut parcels[bucket as usize]);
+            total += scratch.bytes.len() + id.len();
+            largest = largest.max(parcels[bucket as usize].bytes.len());
+        }
+        if largest >= parcel_bytes || total >= ROUTED_BYTES {
+            break;
         }
     }
     for time in latest.into_iter().flatten() {
@@ -89,6 +108,12 @@ pub fn route<'m>(
 }
 
 type Refused = Vec<(u32, Refusal)>;
+
+/// About what one copy of a tuple takes.
+fn copy_bytes(tuple: &UnitWitness<'_>) -> usize {
+    let values: usize = tuple.values.iter().map(|value| value.value.len() + 16).sum();
+    values + size_of_val(&tuple.bindings[..]) + tuple.text.as_ref().map_or(0, |text| text.xml.len())
+}
 
 /// Sorted pairs of bucket and tuple index, at least one; `usize::MAX` sends the document without a tuple.
 fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>, targets: &mut Vec<(u32, usize)>) {

@@ -42,6 +42,8 @@ pub(crate) struct Shard {
     has_wide: [bool; 2],
     /// What loading everything takes, once a wide tuple has asked for it.
     all_bytes: Option<usize>,
+    /// The same for index keys that did not fit.
+    refused: Map<u64, usize>,
     /// By serial and side.
     pub(super) cached_keys: Map<(u64, usize), Keys>,
     pub(super) hot: HotKeys,
@@ -52,8 +54,21 @@ pub(crate) struct Shard {
 impl Shard {
     pub(super) fn new(plan: Arc<Plan>, number: u32, buckets: u32, segments: Vec<Segment>) -> Shard {
         let has_wide = [0, 1].map(|role| segments.iter().any(|one| one.find(index_key(None, role)).next().is_some()));
-        let (fetched, loaded, cached_keys, hot, all_bytes, is_home) = Default::default();
-        Shard { plan, number, buckets, segments, fetched, loaded, has_wide, all_bytes, cached_keys, hot, is_home }
+        let (fetched, loaded, cached_keys, hot, all_bytes, refused, is_home) = Default::default();
+        Shard {
+            plan,
+            number,
+            buckets,
+            segments,
+            fetched,
+            loaded,
+            has_wide,
+            all_bytes,
+            refused,
+            cached_keys,
+            hot,
+            is_home,
+        }
     }
 
     fn is_serial(&self) -> bool {
@@ -127,6 +142,7 @@ impl Shard {
         wanted.sort_unstable();
         wanted.dedup();
         wanted.retain(|key| !self.fetched.contains(&*key));
+        check(wanted.iter().filter_map(|key| self.refused.get(key)).sum())?;
         let mut found = SmallVec::<[(usize, usize); 4]>::new();
         for (number, segment) in self.segments.iter().enumerate() {
             if is_wide {
@@ -152,7 +168,14 @@ impl Shard {
         if is_wide {
             self.all_bytes = Some(check(bytes).map_or(bytes, |()| 0));
         }
-        check(bytes)?;
+        check(bytes).inspect_err(|_| {
+            for key in &wanted {
+                let segments = self.segments.iter().enumerate();
+                let places = segments.flat_map(|(number, one)| one.find(*key).map(move |offset| (number, offset)));
+                let needed = places.filter(|place| found.binary_search(place).is_ok());
+                self.refused.insert(*key, needed.map(|place| record(place).len() + LOADED_BYTES).sum());
+            }
+        })?;
         for place in found {
             let read = record::read_tuple(record(place), &plan.names, population, state);
             self.loaded.insert(place);
