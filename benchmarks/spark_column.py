@@ -6,6 +6,7 @@ import json
 import subprocess
 import sys
 import tempfile
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -21,6 +22,8 @@ from benchmarks.measure import Figure, median_ratio
 
 __all__ = ["run"]
 
+_TUNED = "Sardonyx, batches of 4 MiB"
+"""As in `local_session`. The others have Spark's default of 64 MiB."""
 _FILE_BYTES = 120_000_000
 """Just below Spark's default size of a partition."""
 
@@ -28,32 +31,34 @@ _FILE_BYTES = 120_000_000
 def run(full: bool, against: str | None = None) -> Iterator[Figure]:
     """100,000 filters that do not match, and two that do; `against` is the interpreter of another installation."""
     pythons = {"Sardonyx": sys.executable, **({"other": against} if against else {})}
-    script, ratios = Path(__file__).with_name("spark_column_job.py"), []
+    script, ratios = Path(__file__).with_name("spark_column_job.py"), defaultdict(list)
     with ExitStack() as stack:
         pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         jobs = {
             name: stack.enter_context(subprocess.Popen([python, "-P", script], **pipes))
             for name, python in pythons.items()
         }
+        variants = {name: (job, "64m") for name, job in jobs.items()} | {_TUNED: (jobs["Sardonyx"], "4m")}
         for number, title in enumerate(CORPORA):
             with tempfile.TemporaryDirectory(prefix="sardonyx-benchmark-") as folder:
-                size = _write(Path(folder), corpus(title), 8 if full else 2)
-                checksums = {tuple(_ask(job, folder)) for job in jobs.values()}
+                size = _write(Path(folder), corpus(title), 8 if full else 1)
+                checksums = {tuple(_ask(job, "64m", folder)) for job in jobs.values()}
                 assert len(checksums) == 1, f"the notifications of {title} differ: {checksums}"
-                warm_up = 0 if number else 3
+                warm_up = 0 if number else 2
                 rounds = [
-                    {name: _ask(job, folder) for name, job in jobs.items()} for _ in range(warm_up + (7 if full else 3))
+                    {name: _ask(*variant, folder) for name, variant in variants.items()}
+                    for _ in range(warm_up + (7 if full else 3))
                 ][warm_up:]
-            totals = {name: [sum(each[name].values()) for each in rounds] for name in jobs}
+            totals = {name: [sum(each[name].values()) for each in rounds] for name in variants}
             for name, times in totals.items():
                 yield Figure(f"Spark column, {title}", name, size / median(times) / 1e6, "MB per CPU second")
                 share = median_ratio([each[name]["jvm"] for each in rounds], times)
                 yield Figure(f"Spark column, {title}", f"{name}, in the JVM", 100 * share, "%")
-            if against:
-                ratios.append(median_ratio(totals["other"], totals["Sardonyx"]))
-                yield Figure(f"Spark column, {title}", "speed-up", ratios[-1], "times")
-    if against:
-        yield Figure("Spark column, geometric mean", "speed-up", geometric_mean(ratios), "times")
+                if against and name != "other":
+                    ratios[name].append(median_ratio(totals["other"], times))
+                    yield Figure(f"Spark column, {title}", f"{name}, speed-up", ratios[name][-1], "times")
+    for name, each in ratios.items():
+        yield Figure("Spark column, geometric mean", f"{name}, speed-up", geometric_mean(each), "times")
 
 
 def _write(folder: Path, documents: list[bytes], files: int) -> int:
@@ -72,9 +77,9 @@ def _write(folder: Path, documents: list[bytes], files: int) -> int:
     return files * sum(map(len, payloads))
 
 
-def _ask(job: subprocess.Popen[str], folder: str) -> Any:
+def _ask(job: subprocess.Popen[str], batch_bytes: str, folder: str) -> Any:
     assert job.stdout is not None
-    print(folder, file=job.stdin, flush=True)
+    print(json.dumps([folder, batch_bytes]), file=job.stdin, flush=True)
     if not (line := job.stdout.readline()):
         raise subprocess.CalledProcessError(job.wait(), job.args)
     return json.loads(line)

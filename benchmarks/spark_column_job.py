@@ -1,7 +1,7 @@
 """The child of `spark_column`. It uses only the public API, so that any release can run it.
 
-For each folder that it reads from stdin, it matches the documents there and prints a line of JSON: first a checksum of
-the notifications, later the CPU seconds of the job.
+For each folder and Arrow batch size that it reads from stdin, it matches the documents there and prints a line of JSON:
+first a checksum of the notifications, later the CPU seconds of the job.
 """
 
 from __future__ import annotations
@@ -48,7 +48,8 @@ def main() -> None:
     """Serve until stdin is closed."""
     settings = {"spark.driver.defaultJavaOptions": "-XX:-UseDynamicNumberOfCompilerThreads"}
     spark, frames = local_session(cores=1, settings=settings), {}
-    for folder in map(str.strip, sys.stdin):
+    for folder, batch_bytes in map(json.loads, sys.stdin):
+        spark.conf.set("spark.sql.execution.arrow.maxBytesPerBatch", batch_bytes)
         if folder in frames:
             before = cpu_seconds()
             frames[folder].write.save(format="noop", mode="append")

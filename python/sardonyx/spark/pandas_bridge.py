@@ -11,7 +11,7 @@ from pyspark.sql import Column
 from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
-__all__ = ["lossless_udf", "plain_udf", "to_pandas"]
+__all__ = ["lossless_udf", "plain_udf"]
 
 ArrowFunction = Callable[[Iterable[tuple[pa.Array, ...]]], Iterator[pa.Array]]
 
@@ -31,13 +31,6 @@ class _ArrowSeries(pd.Series):  # type: ignore[misc]
 
 class _ArrowFrame(pd.DataFrame):  # type: ignore[misc]
     _constructor_sliced = _ArrowSeries
-
-
-def to_pandas(table: pa.Table) -> pd.DataFrame:
-    """The result of a pandas UDF, which PySpark turns back into Arrow without a copy."""
-    return _ArrowFrame(
-        {name: pd.arrays.ArrowExtensionArray(table[name].combine_chunks()) for name in table.column_names}
-    )
 
 
 def plain_udf(function: ArrowFunction, kind: StructType) -> Any:
@@ -65,9 +58,9 @@ def _udf(function: ArrowFunction, kind: StructType, to_arrays: Callable[[Any], t
     def sardonyx(batches: Iterator[tuple[pd.Series, ...]]) -> Iterator[pd.DataFrame]:
         # A single argument does not come in a tuple.
         for values in function(to_arrays(batch if isinstance(batch, tuple) else (batch,)) for batch in batches):
-            yield to_pandas(pa.table(values.flatten(), names=kind.names))
+            yield _ArrowFrame(dict(zip(kind.names, map(pd.arrays.ArrowExtensionArray, values.flatten()), strict=True)))
 
-    return sf.pandas_udf(sardonyx, kind).asNondeterministic()  # type: ignore[call-overload]
+    return sf.pandas_udf(sardonyx, kind).asNondeterministic()  # type: ignore[attr-defined]
 
 
 def _inferred(series: pd.Series) -> pa.Array:

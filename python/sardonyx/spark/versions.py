@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
 from typing import Any
 
 import pyarrow as pa
@@ -21,7 +20,6 @@ __all__ = [
     "SCALA",
     "SPARK",
     "add_file",
-    "apply_in_arrow",
     "from_arrow",
     "in_session",
     "is_connect",
@@ -83,21 +81,6 @@ def from_arrow(spark: SparkSession, table: pa.Table, schema: StructType) -> Data
         return spark.createDataFrame(pa.Table.from_batches(batches) if batches else [], schema)
     finally:
         SparkSession._activeSession = active
-
-
-def apply_in_arrow(grouped: Any, function: Callable[[pa.Table], pa.Table], schema: StructType) -> DataFrame:
-    """`GroupedData.applyInArrow`. On 3.5, strings must be valid UTF-8, and integers beside nulls below 2**53."""
-    applied: DataFrame
-    if SPARK >= (4, 0):
-        applied = grouped.applyInArrow(lambda table: function(table), schema)
-    else:
-        from sardonyx.spark.pandas_bridge import to_pandas
-
-        given = to_arrow_schema(grouped._df.schema)
-        applied = grouped.applyInPandas(
-            lambda rows: to_pandas(function(pa.Table.from_pandas(rows, given, preserve_index=False))), schema
-        )
-    return applied
 
 
 def try_timestamp(column: Column) -> Column:

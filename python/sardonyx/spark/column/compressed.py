@@ -68,7 +68,7 @@ def _packed_rows(payloads: pa.Array) -> set[int]:
         return set()
     _, offset_buffer, buffer = payloads.buffers()
     ends = payloads.offset + len(payloads) + 1
-    offsets = np.frombuffer(offset_buffer, np.int64 if is_large else np.int32, ends)[payloads.offset :]
+    offsets: Any = np.frombuffer(offset_buffer, np.int64 if is_large else np.int32, ends)[payloads.offset :]
     first_bytes = np.frombuffer(buffer, np.uint8).take(offsets[:-1], mode="clip")
     others = np.flatnonzero(~_STARTS_XML[first_bytes]).tolist()
     return {row for row in others if container_format((payloads[row].as_py() or b"")[:HEAD_BYTES])}
