@@ -15,7 +15,7 @@ from importlib import resources
 from itertools import groupby, pairwise
 from pathlib import Path
 from threading import Lock
-from typing import Any, NamedTuple
+from typing import IO, Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -38,7 +38,7 @@ class ListedFile(NamedTuple):
     files: pa.RecordBatch
     row: int
     """Its row in `files`."""
-    content: io.BufferedReader | None = None
+    content: IO[bytes] | None = None
     """Of a remote file; valid until the next file."""
     error: str | None = None
     """Why a remote file cannot be opened."""
