@@ -28,6 +28,8 @@ SELECTION = [
     "test_spark_pipeline.py::test_a_stream_goes_on_follows_changes_and_repeats_a_batch_in_place",
     "test_spark_pipeline.py::test_columns_of_other_formats_streams_and_timestamps",
     "test_spark_records.py::test_records_keep_namespaces_and_bytes",
+    "test_spark_remote.py::test_a_stream_follows_generations_that_are_published_to_a_uri",
+    "test_spark_remote.py::test_remote_files_give_the_rows_of_local_ones",
     "test_spark_shipping.py",
     "test_spark_versions.py::test_subscriptions_in_a_dataframe",
 ]
