@@ -185,6 +185,11 @@ class Index:
         self, payload: bytes | str, stream: str | None = None, matcher: Matcher = "inverted", node_limit: int = 1000
     ) -> list[tuple[str, list[MatchedNode]]]:
         """As `match`, with the nodes that each selected; none for transformations and values that are no node-sets."""
+    def first_nodes(self, payload: bytes | str) -> list[tuple[str, str, str]]:
+        """For each filter that selects a node, sorted: its id, and the first node's unprefixed step and string-value.
+
+        It evaluates every filter, whatever its stream, so it suits only a few.
+        """
     def view(self) -> View:
         """All subscriptions at this moment."""
     def match_batch(

@@ -566,3 +566,20 @@ def test_polars_and_views() -> None:
             pa.chunked_array([pa.array([text.encode() for text in documents], pa.binary_view())]),
         ):
             assert broker.match_batch(given).ids() == [["1"], ["1", "2"]]
+
+
+def test_first_nodes_are_those_that_match_finds() -> None:
+    document = "<p:a xmlns:p='u' k='1' p:l='2'>t<b>x<c>y</c></b><b/>u<!--c--><?i d?></p:a>"
+    queries = ["/", "/*", "//b", "//b", "//b[2]", "//@k", "/*/@*[2]", "/*/text()[2]", "//comment()", "//none", "1 = 1"]
+    broker = Broker()
+    broker.register_many([(str(number), query) for number, query in enumerate(queries)] + [("gone", "//c")])
+    broker.register("instruction", "//processing-instruction()")
+    broker.register("namespace", "/*/namespace::p")
+    broker.unregister("gone")
+    expected = [
+        (found.subscription_id, node.path.rpartition("/")[2].rpartition(":")[2].partition("[")[0], node.value)
+        for found in broker.match(document, nodes=True)
+        for node in found.nodes[:1]
+    ]
+    assert len(expected) == 11
+    assert broker.index.first_nodes(document) == expected

@@ -203,12 +203,11 @@ class Profile(Settings, frozen=True):
         texts: dict[str, list[str]] = {}
         first: dict[str, str] = {}
         types = []
-        # This runs for each published document, and `Broker.match` would take twice as long.
-        for name, nodes in reader.index.match_nodes(single(payload)[0], None, "naive", 1):
+        for name, step, value in reader.index.first_nodes(single(payload)[0]):
             place = name.partition(" ")[0]
-            if nodes and place == "root":
-                types.append(nodes[0]["path"].rpartition("/")[2].rpartition(":")[2].partition("[")[0])
-            elif nodes and (text := " ".join(nodes[0]["value"].split())):
+            if place == "root":
+                types.append(step)
+            elif text := " ".join(value.split()):
                 texts.setdefault(place, []).append(text)
                 first.setdefault(place, text)
         sender, is_cancellation = first.get("sender"), "cancellation" in texts

@@ -150,7 +150,7 @@ impl<'a> Payloads<'a> {
     /// The document in a row.
     pub(crate) fn get(&self, row: usize, stream: Option<&'a str>) -> Row<'a> {
         let binary = |bytes: &'a [u8]| Row::Present(DocumentInput::Bytes(bytes, stream));
-        let text = |bytes: &'a [u8]| match std::str::from_utf8(bytes) {
+        let text = |bytes: &'a [u8]| match simdutf8::compat::from_utf8(bytes) {
             Ok(text) => Row::Present(DocumentInput::Text(text, stream)),
             Err(error) => Row::NotUtf8(error.valid_up_to()),
         };

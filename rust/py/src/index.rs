@@ -1,7 +1,9 @@
 //! `Index`: a population of subscriptions and its matchers.
 
+mod extraction;
 mod matching;
 
+use self::extraction::FirstNode;
 use self::matching::Named;
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
 use crate::document::{borrow, namespaces, node_list};
@@ -360,6 +362,10 @@ impl Index {
         found.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let rows = found.iter().map(|(id, nodes)| Ok((id, node_list(py, nodes)?))).collect::<PyResult<Vec<_>>>()?;
         PyList::new(py, rows)
+    }
+
+    fn first_nodes(&self, py: Python<'_>, payload: Payload) -> PyResult<Vec<FirstNode>> {
+        work(py, || self.extract(&payload))
     }
 
     fn view(&self) -> View {

@@ -2,12 +2,14 @@
 
 use crate::arrow::{Chunks, strings, to_pyarrow};
 use crate::errors::work;
+use arrow_array::builder::StringBuilder;
 use arrow_array::{Array, StringArray};
 use blake2::digest::consts::U16;
 use blake2::{Blake2b, Digest};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use std::fmt::Write as _;
+
+const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// BLAKE2b-128 over the length-prefixed parts, in lower-case hexadecimal.
 fn notification_id(document_id: &str, subscription_id: &str, position: u64, into: &mut String) {
@@ -18,7 +20,7 @@ fn notification_id(document_id: &str, subscription_id: &str, position: u64, into
     }
     hash.update(position.to_le_bytes());
     for byte in hash.finalize() {
-        write!(into, "{byte:02x}").expect("writing to a string cannot fail");
+        into.extend([byte >> 4, byte & 15].map(|digit| char::from(HEX[usize::from(digit)])));
     }
 }
 
@@ -40,17 +42,16 @@ pub(crate) fn notification_ids(py: Python<'_>, document_ids: Chunks, subscriptio
         )));
     }
     let ids = work(py, || {
+        let mut ids = StringBuilder::with_capacity(length(&documents), 32 * length(&documents));
         let documents = documents.iter().flat_map(|chunk| chunk.iter());
         let subscriptions = subscriptions.iter().flat_map(|chunk| chunk.iter());
         let mut id = String::with_capacity(32);
-        Ok(documents
-            .zip(subscriptions)
-            .map(|(document, subscription)| {
-                id.clear();
-                notification_id(document.unwrap_or(""), subscription.unwrap_or(""), 0, &mut id);
-                Some(id.clone())
-            })
-            .collect::<StringArray>())
+        for (document, subscription) in documents.zip(subscriptions) {
+            id.clear();
+            notification_id(document.unwrap_or(""), subscription.unwrap_or(""), 0, &mut id);
+            ids.append_value(&id);
+        }
+        Ok(ids.finish())
     })?;
     to_pyarrow(py, &ids)
 }

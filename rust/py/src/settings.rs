@@ -127,7 +127,10 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Payload {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
-        if let Ok(text) = object.extract::<pyo3::pybacked::PyBackedStr>() {
+        // A failed extraction would build an exception for every binary payload.
+        if object.is_instance_of::<pyo3::types::PyString>()
+            && let Ok(text) = object.extract::<pyo3::pybacked::PyBackedStr>()
+        {
             return Ok(Payload::Text(text));
         }
         match object.extract::<pyo3::pybacked::PyBackedBytes>() {
