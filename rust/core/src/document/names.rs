@@ -101,6 +101,8 @@ const NO_BINDING: u32 = u32::MAX;
 const SLOTS: usize = 1 << 12;
 /// Entries that get a [`Head`]; later ones are compared like long names.
 const HEADS: usize = 1 << 12;
+/// A cache with more entries than heads starts afresh at this epoch, so that the names now in use get the heads.
+const CROWDED_EPOCHS: u32 = 1 << 10;
 
 /// What an entry or a binding takes besides its text, and what the cache may keep beyond one document.
 const ITEM_BYTES: usize = 128;
@@ -124,6 +126,8 @@ pub(super) struct NameCache {
     /// Seeded at random, so that names cannot be chosen to collide; nothing depends on the order of the tables.
     hasher: RandomState,
     bytes: usize,
+    /// Bytes of the longest entry.
+    pub(super) longest: usize,
     /// Changes whenever the numbers of names become invalid.
     epoch: u32,
     /// Number of the element last opened, over all documents.
@@ -156,6 +160,7 @@ impl Default for NameCache {
             namespaces: HashTable::new(),
             hasher: RandomState::default(),
             bytes: 0,
+            longest: 0,
             epoch: 1,
             element: 0,
         }
@@ -176,8 +181,9 @@ impl NameCache {
     /// Ends a document.
     #[inline]
     pub(super) fn finish(&mut self) {
+        let is_crowded = self.entries.len() > HEADS && self.epoch >= CROWDED_EPOCHS;
         // No document has enough tags to use up the rest of these counters.
-        if self.is_full() || self.epoch.max(self.element) > 1 << 28 {
+        if self.is_full() || is_crowded || self.epoch.max(self.element) > 1 << 28 {
             *self = NameCache::default();
         }
         self.forget_numbers();
@@ -271,6 +277,7 @@ impl NameCache {
         let at = self.entries.len() as u32;
         self.entries.push(Entry::new(name, u32::try_from(self.text.len()).ok()?, role, prefix));
         self.text.push_str(name);
+        self.longest = self.longest.max(name.len());
         if self.heads.len() < HEADS {
             let (mut block, kept) = ([0; LANES], name.len().min(LANES));
             block[..kept].copy_from_slice(&name.as_bytes()[..kept]);
@@ -449,6 +456,17 @@ mod tests {
     use super::*;
     use crate::document::reader::{Reading, Scratch};
     use crate::document::{Backend, Limits};
+
+    #[test]
+    fn names_in_use_get_heads_after_a_document_of_many_names() {
+        let mut names = NameCache::default();
+        for number in 0..HEADS {
+            names.entry(&format!("n{number}"));
+        }
+        assert!(names.entry("a") >= Some(HEADS as u32));
+        (0..CROWDED_EPOCHS).for_each(|_| names.finish());
+        assert_eq!(names.entry("a"), Some(1));
+    }
 
     #[test]
     fn cancelled_elements_do_not_fill_the_cache_without_bound() {

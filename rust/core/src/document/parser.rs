@@ -58,8 +58,8 @@ impl Parser {
 
     /// Lends out this thread's reader, which knows the names of earlier documents.
     pub fn with_cached<T>(limits: &Limits, work: impl FnOnce(&mut Parser) -> T) -> T {
-        // Cached names were checked against this limit.
-        let idle = IDLE.take().filter(|parser| parser.limits.name_bytes == limits.name_bytes);
+        // The scanner does not check the length of a predicted name.
+        let idle = IDLE.take().filter(|parser| parser.names.longest <= limits.name_bytes);
         let mut parser = idle.unwrap_or_else(|| Box::new(Parser::new(limits.clone())));
         parser.limits.clone_from(limits);
         let result = work(&mut parser);

@@ -15,6 +15,8 @@ use super::simd::{Block, Kernel, Simd};
 const NAME_END: Class<3> = Class { bytes: *b"=>/", through: b'&' };
 /// What cannot be copied from character data without a closer look.
 const TEXT_END: Class<3> = Class { bytes: *b"<]\r", through: 0 };
+/// The same after a `]`: more of them matter only before a `>`.
+const BRACKETS_END: Class<3> = Class { bytes: *b"<>\r", through: 0 };
 /// The same for attribute values.
 const VALUE_END: Class<3> = Class { bytes: *b"<\"'", through: b'\r' };
 
@@ -78,8 +80,13 @@ impl Reading<'_, '_> {
                 break true;
             }
             let (character, len) = match input.block(at) {
-                [b']', b']', b'>', ..] => break false,
-                [b']', ..] => (']', 1),
+                [b']', ..] => {
+                    (at, _) = input.copy(simd, at, BRACKETS_END, text);
+                    if input.byte(at) == b'>' && input.text[..at].ends_with("]]") {
+                        break false;
+                    }
+                    continue;
+                }
                 [b'\r', b'\n', ..] => ('\n', 2),
                 [b'\r', ..] => ('\n', 1),
                 block => match reference(block) {

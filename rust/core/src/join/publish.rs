@@ -8,7 +8,7 @@ use super::results::{Notification, READ_BYTES, Results, hexadecimal, notificatio
 use super::state::{Admission, Arrived, Found, Settings, State, StateFull};
 use super::time::{MOMENTS, duration, written};
 use super::witnesses::{Published, Witnesses, derived_witnesses};
-use crate::document::Parser;
+use crate::document::parse_str;
 use crate::transform::error::TransformError;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -272,7 +272,7 @@ struct Hearing<'h> {
 impl Hearing<'_> {
     fn hear_derived(&mut self, derived: &Derived) {
         let population = self.population;
-        let Ok(document) = Parser::new(own_limits()).parse_str(&derived.text) else { return };
+        let Ok(document) = parse_str(&derived.text, &own_limits()) else { return };
         let mut worker = population.worker();
         let published = Published { document: &document, stream: Some(&derived.stream), is_derived: true };
         let texts = self.state.settings().results || population.publishes();

@@ -3,7 +3,7 @@
 use super::budget::{Budget, Payer};
 use super::query::{Shape, Subscription};
 use super::state::{Found, FoundDocument};
-use crate::document::{Document, Limits, NodeId, Parser, Serializer};
+use crate::document::{Document, Limits, NodeId, Serializer, parse_str};
 use crate::transform::construct::{Builder, write};
 use crate::transform::error::TransformError;
 use crate::transform::evaluate::{Evaluator, Focus};
@@ -139,7 +139,7 @@ impl Results {
             source.push_str("<r>");
             texts().for_each(|text| source.push_str(text));
             source.push_str("</r>");
-            let document = Parser::new(own_limits()).parse_str(&source).map_err(|error| {
+            let document = parse_str(&source, &own_limits()).map_err(|error| {
                 TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
             })?;
             self.read = Some((texts().cloned().collect(), document));

@@ -244,7 +244,7 @@ impl Inverted {
         for part in pool.values().flat_map(|shared| &shared.idle) {
             let (states, bytes, clears) = part.walker.statistics();
             total.path_states += states;
-            total.cache_bytes += bytes + part.kept.memory_bytes();
+            total.cache_bytes += bytes + part.kept.memory_bytes() + part.symbol_cache.memory_bytes();
             total.path_cache_clears += clears;
             total.rows += part.rows;
         }

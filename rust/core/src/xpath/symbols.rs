@@ -296,6 +296,11 @@ struct CachedName {
 }
 
 impl SymbolCache {
+    /// Approximate bytes in use.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
     #[cold]
     fn insert(&mut self, name: &Name, expanded: Symbol, others: &[Symbol]) {
         if self.bytes > CACHE_BYTES {

@@ -42,7 +42,15 @@ fn every_character_agrees_in_every_lane() {
     for probe in ('\0'..='\x7F').map(String::from).chain(others) {
         for lane in 0..=2 * LANES {
             let part = "x".repeat(lane) + &probe;
-            for template in ["<a>@</a>", "<a k='@'/>", "<@></@>", "<a @=\"\"/>"] {
+            for template in [
+                "<a>@</a>",
+                "<a k='@'/>",
+                "<@></@>",
+                "<a @=\"\"/>",
+                "<a>]@</a>",
+                "<r><a k='@'/></r>",
+                "<r><a @=''/><a @=''/></r>",
+            ] {
                 comparison.check(template.replace('@', &part).as_bytes());
             }
         }
@@ -72,6 +80,13 @@ fn names_beyond_the_cache_agree() {
         assert_eq!(comparison.check(document.as_bytes()), is_accepted);
         assert!(comparison.check(b"<n1 xmlns='v'><a/></n1>"));
     }
+}
+
+#[test]
+fn cached_names_obey_a_lower_limit() {
+    assert!(parse_str("<long></long>", &Limits::default()).is_ok());
+    let error = parse_str("<long></long>", &Limits { name_bytes: 3, ..Limits::default() }).unwrap_err();
+    assert_eq!(error.setting, Some("name_bytes"));
 }
 
 /// A scanner that came back after each reference would not finish.
