@@ -11,15 +11,22 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError, SubscriptionFileError
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.schema import has_store
+from sardonyx.store.db.schema import check_not_newer, has_store
 from sardonyx.store.store import Store
 from sardonyx.system.locations import redacted
 
 __all__ = ["StoreReader"]
 
 
+class _UnmigratedStore(Store):
+    """Only for reading subscriptions, whose columns are the same in all releases."""
+
+    def _migrate(self) -> None:
+        """Leave that to the owner: an earlier release cannot open a migrated store."""
+
+
 class StoreReader:
-    """Opens a store on first use, and never creates one. Not thread-safe."""
+    """Opens a store on first use, and never creates or migrates one. Not thread-safe."""
 
     def __init__(self, given: Store | str) -> None:
         """A URL may end with `?schema=NAME`. A given `Store` stays the caller's to close."""
@@ -44,6 +51,7 @@ class StoreReader:
         def require_store(catalog: Catalog) -> None:
             if not has_store(catalog):
                 raise missing
+            check_not_newer(catalog)
 
         try:
             url = sa.make_url(given)
@@ -55,4 +63,4 @@ class StoreReader:
             raise missing
         schema = next(iter(url.normalized_query.get("schema", ())), None)
         address = url.difference_update_query(["schema"]).render_as_string(hide_password=False)
-        return Store(address, schema=schema, precheck=require_store)
+        return _UnmigratedStore(address, schema=schema, precheck=require_store)

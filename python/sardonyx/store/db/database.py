@@ -55,21 +55,24 @@ class Database:
             if precheck is not None:
                 with self.reading() as connection:
                     precheck(Catalog.of(connection, self.namespace))
-            with self.writing() as connection:
-                if connection.dialect.name == "postgresql":
-                    # Whatever the default is: after waiting for another process, its tables must be visible.
-                    connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
-                is_upgraded = migrate(connection, self.namespace)
-                self.engine.update_execution_options(
-                    has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
-                    drains={table for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)},
-                )
-                is_ours = is_own_file(Catalog.of(connection, self.namespace))
-            if is_ours:
-                engines.enable_wal(self.engine)
+            self._migrate()
         except BaseException:
             self.close()
             raise
+
+    def _migrate(self) -> None:
+        with self.writing() as connection:
+            if connection.dialect.name == "postgresql":
+                # Whatever the default is: after waiting for another process, its tables must be visible.
+                connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+            is_upgraded = migrate(connection, self.namespace)
+            self.engine.update_execution_options(
+                has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
+                drains={table for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)},
+            )
+            is_ours = is_own_file(Catalog.of(connection, self.namespace))
+        if is_ours:
+            engines.enable_wal(self.engine)
 
     def __enter__(self) -> Self:
         return self

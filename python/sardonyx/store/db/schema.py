@@ -17,7 +17,7 @@ from sardonyx.store.db.catalog import Catalog, Component, executor
 from sardonyx.store.db.components import STORE, VERSION_TABLE
 from sardonyx.store.db.namespace import Lock, Namespace, check_schema_name, identifier, literal
 
-__all__ = ["has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
+__all__ = ["check_not_newer", "has_store", "is_own_file", "locate", "migrate", "schemas_with_stores"]
 
 _MIGRATIONS = Path(__file__).parents[1] / "migrations"
 _SIGNATURE = {
@@ -109,13 +109,11 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
             catalog.execute(f"CREATE SCHEMA {identifier(namespace.schema)}")
         revision = None
     elif revisions := _revisions(catalog, VERSION_TABLE):
+        check_not_newer(catalog)
         revision = revisions[0]
     else:
         revision = _take_over_version(connection, catalog)
     known = _known_revisions()
-    if revision is not None and revision not in known:
-        newer = f"the store has the version {revision}, and this program knows those up to {known[-1]}"
-        raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
     if revision != known[-1] and (revision is None or _revisions(catalog, VERSION_TABLE)):
         with _if_permitted(connection, revision):
             if is_postgresql and revision is not None:
@@ -124,6 +122,15 @@ def migrate(connection: sa.Connection, namespace: Namespace | None = None) -> bo
                 _upgrade(connection, namespace.schema if is_postgresql else None, revision)
             revision = known[-1]
     return revision == known[-1]
+
+
+def check_not_newer(catalog: Catalog) -> None:
+    """Raise `SettingsError` for the store of a later release. Only reads."""
+    known = _known_revisions()
+    for revision in _revisions(catalog, VERSION_TABLE):
+        if revision not in known:
+            newer = f"the store has the version {revision}, and this program knows those up to {known[-1]}"
+            raise SettingsError(f"{newer}; use the version of Sardonyx that wrote it, or a later one")
 
 
 @contextmanager
