@@ -182,6 +182,10 @@ def clean(directory: Location, keep: int = 2) -> list[str]:
         wanted = _pinned_files(root)
         files = _index_files(root)
         doomed = [(n, name) for n, name in files[: max(0, len(files) - keep)] if n < newest and name not in wanted]
+        if doomed and not isinstance(root, LocalFolder):
+            # A listing is no snapshot: it may show neither version of a registration that is being replaced.
+            wanted = _pinned_files(root)
+            doomed = [(n, name) for n, name in doomed if name not in wanted]
         # An interrupted publisher leaves a file whose number the next one uses again.
         for number in {n for n, _ in doomed} - {n for n, _ in set(files).difference(doomed)}:
             if _read_own(root, refused := f"refused-{number}.json", "refused"):

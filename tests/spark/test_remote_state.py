@@ -110,3 +110,15 @@ def test_a_batch_reads_nothing_from_the_checkpoint(tmp_path, monkeypatch):
             lake.requests.clear()
         driver.run(number)
     assert lake.requests == {"create": 21, "delete": 21}, "ten pins, ten logged batches and a snapshot"
+
+
+def test_other_files_beside_subscriptions_are_neither_fetched_nor_watched(tmp_path, monkeypatch):
+    lake = MemoryFileSystem(monkeypatch)
+    for name in ("s.txt", "logs/job.log"):
+        lake.put(f"memory://lake/rules/{name}", b"/a")
+    followed = FollowedSubscriptions("memory://lake/rules", tmp_path, LIMITS)
+    first, _ = followed.refresh()
+    lake.put("memory://lake/rules/logs/job.log", b"longer")
+    assert followed.refresh()[0] is first
+    assert (first.generation.subscriptions, lake.requests["read"]) == (1, 1)
+    assert "logs/job.log" in first.warnings[0]

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import lzma
 import shutil
 import socket
+import sqlite3
 import traceback
+from contextlib import closing
 
 import pytest
 
@@ -118,3 +121,34 @@ def test_errors_do_not_show_the_password(pattern):
         PipelineSettings(subscriptions=url, trigger=5)
     shown = [*traceback.format_exception(unreachable.value), *traceback.format_exception(invalid.value)]
     assert "s3cret" not in "".join(shown) + repr(PipelineSettings(source="in", subscriptions=url))
+
+
+@pytest.mark.parametrize("url", ["jdbc:postgresql://127.0.0.1/db?password=s3cret", "jdbc:oracle:thin:ann/s3cret@db"])
+def test_a_jdbc_url_is_refused_without_its_password(url):
+    with pytest.raises(SettingsError, match="JDBC") as refused:
+        matcher(url)
+    assert "s3cret" not in str(refused.value)
+
+
+def test_the_store_of_an_earlier_release_is_followed_without_a_migration(repository, tmp_path):
+    file, fixture = tmp_path / "store.db", repository / "tests/releases/fixtures/f61aa92/profiles/sardonyx.db.xz"
+    file.write_bytes(lzma.decompress(fixture.read_bytes()))
+    with closing(sqlite3.connect(file)) as owner:
+        before = list(owner.iterdump())
+        followed = FollowedSubscriptions(f"sqlite:///{file}", tmp_path / "index", Limits())
+        count = followed.refresh()[0].generation.subscriptions
+        assert list(owner.iterdump()) == before
+    with Store(file) as upgraded:
+        assert count == len(upgraded) > 0
+        upgraded.register_many([("new", "/a")])
+        assert "new" in matched(followed)
+        with upgraded.writing() as connection:
+            connection.exec_driver_sql("UPDATE sardonyx_version SET version_num = '9999'")
+    with pytest.raises(SettingsError, match="has the version 9999"):
+        matcher(f"sqlite:///{file}")
+
+
+def test_an_empty_table_is_reported(spark):
+    spark.sql("SELECT 'a' AS subscription_id, '/a' AS query LIMIT 0").createOrReplaceTempView("emptied")
+    with pytest.warns(UserWarning, match="the table emptied is empty"):
+        assert len(matcher("table:emptied")) == 0

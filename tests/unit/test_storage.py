@@ -104,6 +104,24 @@ def test_no_interleaving_of_pin_and_clean_loses_a_pinned_file(monkeypatch, inter
     assert pinned == {"old", "new"}
 
 
+@pytest.mark.parametrize("torn", range(2))
+def test_a_listing_that_misses_a_replaced_registration_loses_no_pinned_file(lake, monkeypatch, torn):
+    publish("old")
+    pin(URI, CHECKPOINT, 0)
+    publish("new")
+    entries, listings = lake.entries, itertools.count()
+
+    def surviving(uri):
+        """Lists names, then drops those that have gone, as Hadoop's local file system does."""
+        before = entries(uri)
+        if uri.endswith("/users") and next(listings) == torn:
+            pin(URI, CHECKPOINT, 1)
+        return [entry for entry in before if entry in entries(uri)]
+
+    monkeypatch.setattr(lake, "entries", surviving)
+    assert clean(URI, keep=0) == []
+
+
 def test_cleaning_spares_what_a_publisher_is_writing(lake):
     publish("first")
     for step in range(8):

@@ -17,7 +17,7 @@ from sardonyx.system.storage import Folder, open_folder
 
 __all__ = ["Built", "FileSource", "Source", "is_external", "open_source"]
 
-_STORE_URL = re.compile(r"(?:postgresql|sqlite)(?:\+\w+)?://")
+_STORE_URL = re.compile(r"(?:postgresql|sqlite)(?:\+\w+)?://|jdbc:\w+:")
 _TABLE = "table:"
 
 
@@ -32,6 +32,11 @@ def open_source(given: Any, spark: Any = None) -> Source | Folder:
     `spark` is by default the active session. Raises `SettingsError`, `MissingExtraError` and `OSError`.
     """
     if _is_store(given):
+        if isinstance(given, str) and given.startswith("jdbc:"):  # not shown: it may have a password anywhere
+            raise SettingsError(
+                "subscriptions: a JDBC URL is not supported; give a Sardonyx store as postgresql://user@host/database, "
+                "or any other table as 'table:NAME' of Spark's catalog"
+            )
         from sardonyx.spark.subscriptions.stores import StoreSource  # needs an extra
 
         return StoreSource(given)

@@ -14,6 +14,7 @@ from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import BrokerSettings
 from sardonyx.spark.subscriptions.source import Built, Source
 from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.readers import reader_for
 from sardonyx.subscriptions.sources import files_of
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.growing import settled, wait_for_writer
@@ -30,7 +31,7 @@ class FileSource(Source):
     def __init__(self, location: str | os.PathLike[str], spark: Any = None) -> None:
         self._mirror: Mirror | None = None
         if is_remote(location):
-            self._mirror = Mirror(hadoop.file_system(location, "subscriptions", spark), os.fspath(location))
+            self._mirror = Mirror(hadoop.file_system(location, "subscriptions", spark), os.fspath(location), reader_for)
             self._path, self.name = Path(self._mirror.path), redacted(os.fspath(location)).removesuffix("/")
         else:
             self._path = local_path(location, "subscriptions")

@@ -68,7 +68,9 @@ class TableSource(Source):
         with _reading(self.name):
             # Sorted, so that the same rows give the same index, however Spark scans them.
             rows = to_arrow(self._rows()).sort_by(_HASH)
-            return registered(sum(rows[_HASH].to_pylist()), rows.drop_columns(_HASH), settings, defaults)
+            built = registered(sum(rows[_HASH].to_pylist()), rows.drop_columns(_HASH), settings, defaults)
+        empty = f"{self.name} is empty, so nothing matches; if it is being overwritten, replace it atomically instead"
+        return built if rows.num_rows else built._replace(warnings=(empty,))
 
     def _rows(self) -> DataFrame:
         spark: SparkSession = self._spark or SparkSession.active()

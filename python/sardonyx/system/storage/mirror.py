@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -22,8 +22,9 @@ _MODULE = re.compile(rb"""<!ENTITY\s+%\s+\S+\s+(?:SYSTEM|PUBLIC\s+(?:"[^"]*"|'[^
 class Mirror:
     """A copy of a file, or of a directory tree without its hidden files. Methods raise `OSError`; not thread-safe."""
 
-    def __init__(self, system: FileSystem, uri: str) -> None:
-        self._system, self._uri = system, uri
+    def __init__(self, system: FileSystem, uri: str, is_needed: Callable[[Path], object] = bool) -> None:
+        """Files of a directory that `is_needed` rejects by name have an empty copy, which never changes."""
+        self._system, self._uri, self._is_needed = system, uri, is_needed
         self._copied: dict[str, Entry] = {}
         self.path = TemporaryPath.named(posixpath.basename(_split(uri)[1]) or "root")
         """The copy, which has the original's name."""
@@ -47,6 +48,8 @@ class Mirror:
                 self._copied[name] = entry._replace(size=-1)  # so that a partial download is removed
                 if entry.is_directory:
                     local.mkdir(parents=True)
+                elif self._is_placeholder(name):
+                    local.touch()
                 else:
                     local.parent.mkdir(parents=True, exist_ok=True)
                     self._system.download(self._remote(name), local)
@@ -54,10 +57,14 @@ class Mirror:
 
     def _walk(self, name: str, entry: Entry) -> Iterator[tuple[str, Entry]]:
         # Object stores report the current time for directories.
-        yield name, Entry(entry.name, 0, is_directory=True) if entry.is_directory else entry
+        is_constant = entry.is_directory or self._is_placeholder(name)
+        yield name, Entry(entry.name, 0, entry.is_directory) if is_constant else entry
         for below in self._system.entries(self._remote(name)) if entry.is_directory else ():
             if below.name and not below.name.startswith("."):
                 yield from self._walk(posixpath.join(name, below.name), below)
+
+    def _is_placeholder(self, name: str) -> bool:
+        return bool(name) and not self._is_needed(Path(name))
 
     def _remote(self, name: str) -> str:
         return child(self._uri, name) if name else self._uri
