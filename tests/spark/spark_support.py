@@ -30,7 +30,7 @@ SUBSCRIPTIONS = [
 
 def pairs(frame: Any) -> Pairs:
     """(document_id, subscription_id) of a DataFrame of notifications, which must hold each only once."""
-    from sardonyx.spark.versions import to_arrow
+    from sardonyx.spark.portability import to_arrow
 
     table = to_arrow(frame.select("document_id", "subscription_id"))
     rows = list(zip(table["document_id"].to_pylist(), table["subscription_id"].to_pylist(), strict=True))

@@ -23,7 +23,7 @@ from sardonyx.generations import pin, publish_generation
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.buckets.task import labels
-from sardonyx.spark.versions import SPARK
+from sardonyx.spark.portability import SPARK
 
 SHIPPED = "/order[id->a] JOIN{a = b, 1 d} /ship[id->b]"
 needs_spark_4 = pytest.mark.skipif(SPARK < (4, 0), reason="streams join on the executors from Spark 4.0 on")

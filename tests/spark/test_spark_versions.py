@@ -37,7 +37,7 @@ SELECTION = [
 
 def test_subscriptions_in_a_dataframe(spark):
     from sardonyx.spark import matcher
-    from sardonyx.spark.versions import to_arrow
+    from sardonyx.spark.portability import to_arrow
 
     rules = spark.sql("SELECT 'a' AS subscription_id, '/a' AS query")
     assert len(matcher(rules)) == 1

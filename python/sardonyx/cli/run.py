@@ -30,7 +30,7 @@ def load_spark() -> Any:
         import pyspark  # noqa: F401  the part loads it lazily, and here is the place to say what is missing
 
         from sardonyx import spark
-        from sardonyx.spark.versions import OLDEST_JAVA
+        from sardonyx.spark.portability import OLDEST_JAVA
     except ModuleNotFoundError as error:
         raise MissingExtraError(
             f"this needs {error.name}, which is not installed: pip install 'sardonyx[spark]'"

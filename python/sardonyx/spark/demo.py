@@ -16,7 +16,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import JoinSettings
 from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
-from sardonyx.spark.versions import to_arrow
+from sardonyx.spark.portability import to_arrow
 
 __all__ = ["SENT", "Matched", "has_results", "match_alerts", "run"]
 

@@ -18,7 +18,7 @@ from pyspark.sql import SparkSession
 from sardonyx.generations import Generation
 from sardonyx.settings import Limits
 from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
-from sardonyx.spark.versions import add_file, is_connect
+from sardonyx.spark.portability import add_file, is_connect
 from sardonyx.spark.worker import IndexReference
 
 __all__ = ["ShippedIndex"]

@@ -13,7 +13,7 @@ import pyarrow as pa
 from pyspark.sql import functions as sf
 
 from sardonyx.spark.column.task import ColumnTask
-from sardonyx.spark.versions import HAS_ARROW_UDF
+from sardonyx.spark.portability import HAS_ARROW_UDF
 
 __all__ = ["column_function", "sql_function"]
 

@@ -26,9 +26,9 @@ from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.schemas import REASON, arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
-from sardonyx.spark.versions import is_connect
 from sardonyx.system.growing import wait_for_writer
 
 __all__ = ["SplitTask", "document_rows", "record_rows"]

@@ -27,7 +27,7 @@ from sardonyx.spark.joins.buckets.table import join_in_buckets
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
-from sardonyx.spark.versions import to_arrow, try_timestamp
+from sardonyx.spark.portability import to_arrow, try_timestamp
 from sardonyx.system.storage import Location
 
 __all__ = ["BatchJoins", "join", "only_of_joins", "witness_columns"]

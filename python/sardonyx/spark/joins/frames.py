@@ -11,8 +11,8 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.types import ArrayType, StructField, StructType
 
+from sardonyx.spark.portability import from_arrow
 from sardonyx.spark.schemas import JOINED, arrow_type
-from sardonyx.spark.versions import from_arrow
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, row_bytes, spans, structs
 
 __all__ = ["FLAT", "ROWS", "joined_frame"]

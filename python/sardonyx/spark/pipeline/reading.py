@@ -20,7 +20,7 @@ from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.versions import in_session, try_timestamp
+from sardonyx.spark.portability import in_session, try_timestamp
 from sardonyx.system.locations import uri_scheme
 
 __all__ = ["source_documents"]

@@ -42,12 +42,12 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.kafka import checkpoint_id
+from sardonyx.spark.portability import SCALA, to_arrow
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
-from sardonyx.spark.versions import SCALA, to_arrow
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import open_folder
 

@@ -12,8 +12,8 @@ from pyspark.sql import functions as sf
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
+from sardonyx.spark.portability import to_arrow
 from sardonyx.spark.subscriptions.source import Built, Source
-from sardonyx.spark.versions import to_arrow
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage.hadoop import classic_session
 

@@ -27,7 +27,7 @@ from sardonyx.spark.joins.batch import witness_columns
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
-from sardonyx.spark.versions import SPARK, is_connect
+from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
 
 __all__ = ["STATE_STORE", "BucketJoins"]

@@ -12,7 +12,7 @@ from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
-from sardonyx.spark.versions import is_connect
+from sardonyx.spark.portability import is_connect
 
 __all__ = ["join_in_buckets"]
 

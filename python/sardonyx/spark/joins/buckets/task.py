@@ -25,8 +25,8 @@ from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
 from sardonyx.spark.joins.frames import FLAT, ROWS
 from sardonyx.spark.joins.rows import error_rows, joined_rows
+from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
-from sardonyx.spark.versions import SPARK
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
 
 __all__ = ["PACKETS", "REPEATED", "REPORT", "UNIQUE", "BucketTask", "unpack"]
