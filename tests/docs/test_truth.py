@@ -90,9 +90,9 @@ def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) ->
     for page in [*pages(repository), *repository.glob("examples/**/*.md")]:
         text = page.read_text()
         assert not re.search(r"""pip\s+install\s+['"]?sardonyx(?!\S* @ )""", text), page
-        for named in re.findall(r"pip install [^\n`]*?\[([a-z,]+)\]", text):
+        for named in re.findall(r"pip install [^\n`]*?\[([a-z,-]+)\]", text):
             assert set(named.split(",")) <= extras, page
-    listed = re.findall(r"^\| `([a-z]+)` \|", (repository / "docs" / "install.md").read_text(), re.MULTILINE)
+    listed = re.findall(r"^\| `([a-z-]+)` \|", (repository / "docs" / "install.md").read_text(), re.MULTILINE)
     assert set(listed) == extras - {"bench", "dev", "docs"}
 
 
