@@ -192,6 +192,9 @@ def test_an_io_error_fails_the_task_and_is_no_dead_letter(spark, lake, tmp_path)
     file.write_bytes(file.read_bytes().replace(b"<r/></all>", b"<x/></all>"))  # Hadoop has kept a checksum
     with pytest.raises(Exception, match=f"cannot read {lake}/in/part.*Checksum"):
         record_rows(spark.read.load(f"{lake}/in", "binaryFile").select("path"), "r").count()
+    with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
+        rows = record_rows(spark.read.load(f"{lake}/in", "binaryFile").select("path"), "r")
+        assert rows.where("error IS NOT NULL").count() == 1
 
 
 @pytest.mark.soak

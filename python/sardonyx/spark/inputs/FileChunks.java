@@ -56,9 +56,17 @@ public class FileChunks implements MapPartitionsFunction {
         }
 
         public Object next() {
+            Row given = stream == null ? (Row) files.next() : null;
             try {
-                return stream == null ? open((Row) files.next()) : row(null, null, read());
+                return given != null ? open(given) : row(null, null, read());
             } catch (IOException error) {
+                boolean inSession = configuration.getBoolean("spark.sql.files.ignoreCorruptFiles", false);
+                if (configuration.getBoolean("ignoreCorruptFiles", inSession)) {
+                    IOUtils.closeStream(stream);
+                    stream = null;
+                    // A NUL byte is never XML, so a file that breaks off is reported even between documents.
+                    return given != null ? row(given.get(0), error.toString(), null) : row(null, null, new byte[1]);
+                }
                 // An outage or expired credentials are no fault of the file. Spark retries the task.
                 throw new UncheckedIOException("cannot read " + uri + ": " + error, error);
             }
