@@ -593,7 +593,9 @@ class Broker(OldBroker):
         known = self[subscription]
         if known.language == "xscl":
             joined = self._index.explain_join(subscription, _dated([document, *others]))
-            return Explanation.of_join(known, joined)._with({**joined, "state": self._session.state.stats()})
+            explanation = Explanation.of_join(known, joined)
+            del joined["serial"], joined["serial_in_tables"]
+            return explanation._with({**joined, "state": self._session.state.stats()})
         if others:
             raise TypeError(
                 f"subscription {subscription!r} is no join, so it needs one document, not {len(others) + 1}"

@@ -23,6 +23,7 @@ from sardonyx.generations import pin, publish_generation
 from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.joins.buckets.task import labels
+from sardonyx.spark.pipeline.runner import Hooks
 from sardonyx.spark.portability import SPARK
 
 SHIPPED = "/order[id->a] JOIN{a = b, 1 d} /ship[id->b]"
@@ -74,7 +75,7 @@ def test_mixed_joins_on_a_cluster_that_loses_executors_and_drivers(tmp_path, str
 
 
 @needs_spark_4
-def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog):
+def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, monkeypatch):
     drop(
         tmp_path,
         "s.json",
@@ -86,10 +87,17 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog):
     drop(tmp_path / "in", "bad", "<")
     with pytest.raises(SettingsError, match="needs RocksDB"):
         run_pipeline(PipelineSettings(**places, joins_on="executors"), spark=spark)
+
+    def slow_start(*_):
+        monkeypatch.undo()
+        raise RuntimeError("Python worker failed to connect back.")
+
+    monkeypatch.setattr(Hooks, "batch", slow_start)
     with configured(spark, STATE_STORE):
         run_pipeline(PipelineSettings(**places, joins_on="executors"), reports.append, spark)
     drop(tmp_path / "in", "ship", "<ship><id>1</id></ship>")
     run_pipeline(PipelineSettings(**places, joins_on="driver"), reports.append, spark)
+    assert "starting the stream again" in caplog.text
     assert "continues to join on the executors" in caplog.text
     rows = read_results(spark, places["sink"]).collect()
     assert sorted(row.subscription_id or row.error.kind for row in rows) == ["f", "j", "not_well_formed"]

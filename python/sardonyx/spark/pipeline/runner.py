@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from typing import Any
 
+from pyspark.errors import StreamingQueryException
 from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
@@ -44,6 +45,9 @@ POLL_S = 0.2
 
 OBSERVATION_WAIT_S = 2.0
 """How long Spark's listeners may take to deliver the counts of a written batch, before it is counted separately."""
+
+START_ATTEMPTS = 3
+"""Spark plans a stateful operator in a new Python process, which it gives ten seconds to start."""
 
 _LOG = logging.getLogger("sardonyx")
 
@@ -237,7 +241,6 @@ def _run_stream(
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
         trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}
-    query = writer.trigger(**trigger).start()
 
     def stop() -> None:
         """Let a batch in flight end, unless Ctrl-C comes again: then the next run repeats it."""
@@ -247,7 +250,15 @@ def _run_stream(
         finally:
             query.stop()
 
-    _interruptible(query.awaitTermination, stop, hooks.poll)
+    for attempts_left in reversed(range(START_ATTEMPTS)):
+        query = writer.trigger(**trigger).start()
+        try:
+            _interruptible(query.awaitTermination, stop, hooks.poll)
+            return
+        except StreamingQueryException as error:
+            if not attempts_left or each.matcher is not None or "failed to connect back" not in str(error):
+                raise
+            _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pandas as pd
 from pyspark import TaskContext
-from pyspark.sql.streaming import StatefulProcessor, StatefulProcessorHandle
+from pyspark.sql.streaming.stateful_processor import StatefulProcessor, StatefulProcessorHandle
 
 from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.joins.buckets.segments import BucketState, scratch_directory

@@ -71,7 +71,7 @@ class BucketState:
         """`cache` is this bucket's directory; its siblings are those of others."""
         self._store, self._cache = store, cache
         stored = store.getValue(("head",))
-        empty = {"format": FORMAT, "clock_us": None, "batches": 0, "segments": {}, **dict.fromkeys(_COUNTERS, 0)}
+        empty: Any = {"format": FORMAT, "clock_us": None, "batches": 0, "segments": {}, **dict.fromkeys(_COUNTERS, 0)}
         self._head: dict[str, Any] = empty if stored is None else json.loads(stored[0])
         if self._head["format"] > FORMAT:
             raise JoinStateError("a newer release of Sardonyx wrote this join state: upgrade it on the executors")
