@@ -30,11 +30,17 @@ $(VENV)/.created: constraints.txt | $(VENV)/bin/python
 	$(PIP_INSTALL) --upgrade pip 'maturin>=1.9,<2'
 	@touch $@
 
-# The core in the profile for everyday work: built in a fraction of the time of a release, and somewhat slower.
+# The core is built as it is shipped. PROFILE=quick rebuilds faster after a change of the Rust sources, and runs slower.
+PROFILE := release
+
+$(VENV)/.profile-$(PROFILE): | $(VENV)/bin/python
+	@rm -f $(VENV)/.profile-*
+	@touch $@
+
 # It is an editable install: Python files need no reinstall. Pip adds the extras, as maturin cannot follow one extra that names another.
-$(VENV)/.installed: $(VENV)/.created pyproject.toml $(RUST_SOURCES)
+$(VENV)/.installed: $(VENV)/.created $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
 	@echo 'Building the matching core, and installing Spark: 3 to 6 minutes the first time.'
-	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile quick
+	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
 	$(PIP_INSTALL) 'sardonyx[spark,service]'
 	@touch $@
 
@@ -43,9 +49,7 @@ $(VENV)/.developing: $(VENV)/.installed
 	$(PIP_INSTALL) 'sardonyx[dev]'
 	@touch $@
 
-# For figures the core is built as it is shipped.
 $(VENV)/.measuring: $(VENV)/.developing
-	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --release
 	$(PIP_INSTALL) 'sardonyx[spark,bench]'
 	@touch $@
 
