@@ -46,7 +46,7 @@ BENCHMARKS = {
 _COMPARING = ("spark_column", "corpora", "events", "publishing", "endpoints")
 
 
-@click.command()
+@click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))
 @click.option("--full", is_flag=True, help="Full sizes instead of sizes that take minutes.")
 @click.option("--only", type=click.Choice(list(BENCHMARKS)), multiple=True, help="Run these only.")
 @click.option(
@@ -59,7 +59,7 @@ _COMPARING = ("spark_column", "corpora", "events", "publishing", "endpoints")
 def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -> None:
     """Measure Sardonyx beside its peers and write JSON, a Markdown page and plots.
 
-    Without --only all run; what each measures is in benchmarks/measurements.md.
+    Without --only all run. docs/benchmarks.md has the methods.
     """
     console = Console()
     about = machine()

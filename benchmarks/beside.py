@@ -1,4 +1,4 @@
-"""The figures of README and docs/benchmarks.md: a million subscriptions, and the same work done by others.
+"""A million subscriptions, and the same work done by others.
 
 It takes two minutes. Times are processor time of one thread, the least of several rounds, so that other work on the
 machine changes them little. The answers of each peer are compared with ours before it is timed.
@@ -6,6 +6,7 @@ machine changes them little. The answers of each peer are compared with ours bef
 
 from __future__ import annotations
 
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -13,8 +14,9 @@ from pathlib import Path
 
 import pyarrow as pa
 
+from benchmarks.contenders import sardonyx
 from benchmarks.joining import Engine, Peer, draw, register, time_pairs
-from benchmarks.measure import Figure, median_ms
+from benchmarks.measure import Figure
 from benchmarks.peers.join_loop import JoinLoop
 from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.mokaccino_percolator import MokaccinoPercolator
@@ -60,7 +62,9 @@ def _million() -> Iterator[Figure]:
     with tempfile.TemporaryDirectory() as folder:
         saved = Path(folder) / "index.sdx"
         broker.save(saved)
-        yield Figure(title, "opening the saved index", median_ms(lambda: Broker.load(saved), 5), "ms")
+        yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved), 5, 1), "ms")
+    with sardonyx(sys.executable, list(workload.subscriptions), list(workload.documents)) as process:
+        yield Figure(title, "peak memory of a process that registers them", process.peak_megabytes(), "MB")
 
 
 def _lxml_ms(workload: Workload, broker: Broker, documents: list[bytes]) -> float:
@@ -117,6 +121,7 @@ def _joins() -> Iterator[Figure]:
         if theirs.found != ours.found:
             raise AssertionError(f"{name} finds {theirs.found}, Sardonyx {ours.found}")
         yield from _compared("1,000 joins of two documents", name, theirs.later_ms, ours.later_ms)
+        yield from _compared("1,000 joins, first pair", name, theirs.first_ms, ours.first_ms)
 
 
 def run(full: bool) -> Iterator[Figure]:

@@ -89,4 +89,4 @@ def run(full: bool, against: str | None = None) -> Iterator[Figure]:
     pythons = {"Sardonyx": sys.executable, **({"other": against} if against else {})}
     for subscriptions in (100_000, 1_000, 10):
         for items in (0, 24):
-            yield from _compare(subscriptions, items, pythons, 25 if full else 7)
+            yield from _compare(subscriptions, items, pythons, 75 if full else 25)

@@ -381,7 +381,7 @@ def benchmark_plot() -> str:
     rows = re.findall(r"^\| (\w[^|]*) \| ([^|]*) \|.*\| ([\d,]+) times \|$", text, re.MULTILINE)
     bars = []
     for place, (peer, work, times) in enumerate(rows):
-        top, width = 20 + 34 * place, 85 * math.log10(int(times.replace(",", "")))
+        top, width = 20 + 34 * place, 75 * math.log10(int(times.replace(",", "")))
         bars.append(
             f'<text x="300" y="{top + 16}" text-anchor="end">{html.escape(f"{peer}: {work}")}</text>\n'
             f'<rect class="bar" x="312" y="{top}" width="{width:.0f}" height="22" rx="3"/>\n'
