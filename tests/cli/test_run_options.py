@@ -81,3 +81,10 @@ def test_a_batch_in_words() -> None:
         "batch 0: 120 documents, 1 matched, 5 notifications (4 of joins), 0 dead letters, 2 undecided pairs in 2.0 s "
         "(60.0 documents/s); joins keep 7 documents, 3.0 MB, watermark 1970-01-01 00:00:01"
     )
+
+
+def test_values_for_spark_need_no_quotes():
+    from sardonyx.spark import PipelineSettings
+
+    settings = PipelineSettings(source="in", subscriptions="s.txt", spark={"a": 2, "b": True, "c": "X"})
+    assert settings.spark == {"a": "2", "b": "true", "c": "X"}

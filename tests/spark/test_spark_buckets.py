@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pyarrow.parquet as pq
@@ -96,12 +97,20 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     with configured(spark, STATE_STORE):
         run_pipeline(PipelineSettings(**places, joins_on="executors"), reports.append, spark)
     drop(tmp_path / "in", "ship", "<ship><id>1</id></ship>")
+    drop(tmp_path / "in", "late", "<order/>")
+    os.utime(tmp_path / "in" / "late", (time.time() - 3600,) * 2)
     run_pipeline(PipelineSettings(**places, joins_on="driver"), reports.append, spark)
     assert "starting the stream again" in caplog.text
     assert "continues to join on the executors" in caplog.text
     rows = read_results(spark, places["sink"]).collect()
-    assert sorted(row.subscription_id or row.error.kind for row in rows) == ["f", "j", "not_well_formed"]
-    assert [report.counts["documents"] for report in reports] == [2, 1]
+    assert sorted(row.subscription_id or row.error.kind for row in rows) == [
+        "f",
+        "j",
+        "late_document",
+        "not_well_formed",
+    ]
+    assert [report.counts["documents"] for report in reports] == [2, 2]
+    assert "1 dead letter (1 of joins)" in described(reports[1])
     assert "joins keep 2 units" in described(reports[1])
 
 

@@ -162,7 +162,7 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
             context.exit(codes.INTERRUPTED)
     if not as_json:
         click.echo(f"in all: {counted(totals)}", err=True)
-    refused += totals.get("dead_letters", 0) + totals.get("undecided_pairs", 0)
+    refused += sum(totals.get(name, 0) for name in ("dead_letters", "join_dead_letters", "undecided_pairs"))
     context.exit(codes.REFUSED if refused else codes.FOUND)
 
 
@@ -239,13 +239,14 @@ def described(batch: BatchReport) -> str:
 
 def counted(counts: Mapping[str, int]) -> str:
     """Counts of documents as words; what is rare is named only where it happened."""
-    of_joins = counts.get("joined", 0)
+    of_joins, unjoined = counts.get("joined", 0), counts.get("join_dead_letters", 0)
     parts = [
         common.counted(counts.get("documents", 0), "document"),
         f"{counts.get('matched_documents', 0):,} matched",
         common.counted(counts.get("notifications", 0) + of_joins, "notification")
         + (f" ({of_joins:,} of joins)" if of_joins else ""),
-        common.counted(counts.get("dead_letters", 0), "dead letter"),
+        common.counted(counts.get("dead_letters", 0) + unjoined, "dead letter")
+        + (f" ({unjoined:,} of joins)" if unjoined else ""),
     ]
     if undecided := counts.get("undecided_pairs"):
         parts.append(common.counted(undecided, "undecided pair"))

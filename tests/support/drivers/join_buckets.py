@@ -59,6 +59,7 @@ class Oracle:
 
 
 class MapState(dict):
+    containsKey = dict.__contains__
     getValue, updateValue, removeKey = dict.get, dict.__setitem__, dict.__delitem__
 
 

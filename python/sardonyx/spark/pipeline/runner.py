@@ -61,7 +61,7 @@ class BatchReport:
     generation: int
     """The generation of the subscriptions."""
     counts: dict[str, int]
-    """Those of `match_counts`, and `joined`: notifications of joins."""
+    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters`."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
@@ -328,6 +328,9 @@ def _report(
     started: float,
     joins: dict[str, Any],
 ) -> BatchReport:
-    numbers = {**counts.get, "joined": 0 if joined is None else joined.where("error IS NULL").count()}
+    numbers = {**counts.get, "joined": 0}
+    if joined is not None:
+        numbers["joined"], failed = joined.selectExpr("count_if(error IS NULL)", "count(error)").collect()[0]
+        numbers |= {"join_dead_letters": failed} if failed else {}
     duration_s = time.monotonic() - started
     return BatchReport(batch_id, matches.generation.number, numbers, len(matches.refused), duration_s, joins)

@@ -6,7 +6,7 @@ import math
 from contextlib import suppress
 from typing import Annotated, Any, Literal
 
-from pydantic import Field, PlainValidator, model_validator
+from pydantic import BeforeValidator, Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.notification_ids import IdRule
@@ -51,6 +51,10 @@ Trigger = Annotated[
 ]
 
 
+_Option = Annotated[str, BeforeValidator(lambda given: str(given).lower() if isinstance(given, int) else given)]
+"""A value for Spark; YAML's integers and booleans need no quotes."""
+
+
 class SourceSettings(Settings, frozen=True):
     """Where the documents are: what `spark.read` or `spark.readStream` reads.
 
@@ -63,7 +67,7 @@ class SourceSettings(Settings, frozen=True):
         default="binaryFile",
         description="Any format of Spark. `binaryFile`: each file, or member of an archive, is a document.",
     )
-    options: dict[str, str] = Field(default={}, description="Options of Spark's reader, such as `pathGlobFilter`.")
+    options: dict[str, _Option] = Field(default={}, description="Options of Spark's reader, such as `pathGlobFilter`.")
     columns: str | None = Field(default=None, description="The schema, as DDL. None: as Spark finds it.")
     record: str | None = Field(
         default=None,
@@ -106,7 +110,7 @@ class SinkSettings(Settings, frozen=True):
 
     path: str | None = Field(default=None, description="A folder or table location; for formats that have one.")
     format: str = Field(default="parquet", description="Any format of Spark that can hold structs; `console` prints.")
-    options: dict[str, str] = Field(default={}, description="Options of Spark's writer.")
+    options: dict[str, _Option] = Field(default={}, description="Options of Spark's writer.")
     by_outcome: bool = Field(
         default=False,
         description="For files: partition each batch into `outcome=notification` and `outcome=dead_letter`, with the "
@@ -176,7 +180,7 @@ class PipelineSettings(Settings, frozen=True):
         "or outdated checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
     )
     cores: int = Field(default=2, ge=1, description="Tasks at once, if the pipeline starts a local session.")
-    spark: dict[str, str] = Field(default={}, description="Settings of Spark, if the pipeline starts the session.")
+    spark: dict[str, _Option] = Field(default={}, description="Settings of Spark, if the pipeline starts the session.")
 
     @model_validator(mode="after")
     def _triggers_a_stream(self) -> PipelineSettings:

@@ -69,7 +69,7 @@ class BatchLog:
                 subscription_id,
             )
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
-            _LOG.warning("%s joins cannot be partitioned, and share one task; %r because %s", len(new), *new[0])
+            _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
         if (name := _plan_name(plan.saved)) != former:
             self._folder.write(name, plan.saved)

@@ -41,6 +41,7 @@ _COUNTERS = ("documents", "late_documents", "repetitions", "loaded_units")
 class Store(Protocol):
     """The part of Spark's `MapState` that is used."""
 
+    def containsKey(self, key: tuple[str]) -> bool: ...  # noqa: N802
     def getValue(self, key: tuple[str]) -> tuple[Any, ...] | None: ...  # noqa: N802
     def updateValue(self, key: tuple[str], value: tuple[bytes]) -> None: ...  # noqa: N802
     def removeKey(self, key: tuple[str]) -> None: ...  # noqa: N802
@@ -70,7 +71,7 @@ class BucketState:
     def __init__(self, store: Store, cache: Path) -> None:
         """`cache` is this bucket's directory; its siblings are those of others."""
         self._store, self._cache = store, cache
-        stored = store.getValue(("head",))
+        stored = store.getValue(("head",)) if store.containsKey(("head",)) else None  # Spark logs a miss
         empty: Any = {"format": FORMAT, "clock_us": None, "batches": 0, "segments": {}, **dict.fromkeys(_COUNTERS, 0)}
         self._head: dict[str, Any] = empty if stored is None else json.loads(stored[0])
         if self._head["format"] > FORMAT:
