@@ -28,6 +28,8 @@ BATCH = 200_000
 BUCKETS = 4
 LARGE = 10
 """Batches in the window of the large state."""
+WARM_UP = 15
+"""Small batches that come first, so that Spark's planner is not measured in the JVM's interpreter."""
 
 _DRIVER_THREADS = ("stream exec", "Thread-", "dag-sched", "task-result", "dispatcher", "spark-listener", "map-output")
 
@@ -37,13 +39,16 @@ def run(full: bool) -> Iterator[Figure]:
     from sardonyx.spark.joins.buckets.stream import STATE_STORE
     from sardonyx.spark.session import local_session
 
-    settings = {"spark.sql.shuffle.partitions": str(BUCKETS), "spark.sql.streaming.pollingDelay": "2s"}
+    settings = {"spark.sql.shuffle.partitions": str(BUCKETS), "spark.sql.streaming.pollingDelay": "1s"}
     spark = local_session(driver_memory="4g", settings=STATE_STORE | settings)
     try:
         with tempfile.TemporaryDirectory() as folder:
             driver, small, large = ways = [
                 _Way(spark, Path(folder), *way) for way in (("driver", 1), ("executors", 1), ("executors", LARGE))
             ]
+            for _ in range(WARM_UP):
+                driver.step(100)
+                small.step(100)
             for way in reversed(ways):
                 for _ in range(way.window + 1):
                     way.step()
@@ -79,6 +84,7 @@ class _Way:
 
         self.name, self.window = f"{joins_on}, window of {window * BATCH:,} documents", window
         self._home, self._jvm = folder / f"{joins_on}{window}", spark.sparkContext._gateway.proc.pid
+        self._sent = 0
         self.answers: list[Any] = []
         self.total: list[float] = []
         self.serial: list[float] = []
@@ -98,9 +104,10 @@ class _Way:
             spark.readStream.schema("n long, xml binary").parquet(str(self._home / "in"))
         ).start()
 
-    def step(self) -> None:
+    def step(self, count: int = BATCH) -> None:
         number = len(self.answers)
-        pq.write_table(_documents(number, self.window * BATCH), self._home / "next")
+        pq.write_table(_documents(self._sent, count, self.window * BATCH), self._home / "next")
+        self._sent += count
         before, began = _cpu_seconds(self._jvm), time.process_time()
         (self._home / "next").rename(self._home / "in" / f"{number}.parquet")
         while not (self._home / "state" / "commits" / str(number)).exists():
@@ -112,9 +119,9 @@ class _Way:
         self.serial.append(spent["python"] + spent["driver"])
 
 
-def _documents(batch: int, window: int) -> pa.Table:
+def _documents(first: int, count: int, window: int) -> pa.Table:
     """About 250 bytes each; every fourth is the shipment of an earlier order."""
-    random, numbers, texts = Random(batch), range(batch * BATCH, (batch + 1) * BATCH), []
+    random, numbers, texts = Random(first), range(first, first + count), []
     for n in numbers:
         name, order = ("order", n) if n % 4 else ("ship", random.randrange(max(0, n - window), n + 1) | 1)
         lines = f'<line sku="{n % 1009}"><count>{n % 7}</count></line>' * 3

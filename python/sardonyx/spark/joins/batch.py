@@ -104,8 +104,7 @@ def join(
 
 def only_of_joins(joined: DataFrame) -> DataFrame:
     """Joined rows without the documents that cannot be read, of which a matcher column tells already."""
-    own = sf.col("error").isNull() | sf.col("subscription_id").isNotNull() | sf.col("error.kind").isin(*JOIN_ERRORS)
-    return joined.where(own)
+    return joined.where(f"error IS NULL OR subscription_id IS NOT NULL OR error.kind IN {JOIN_ERRORS}")
 
 
 class BatchJoins:

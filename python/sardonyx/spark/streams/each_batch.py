@@ -138,6 +138,7 @@ class EachBatch:
             self._joins = BucketJoins(self._home, joins, limits, NotificationIds(self._rule), allow_state_loss)
         elif joins is not None:
             self._joins = BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
+        self._column: tuple[tuple[Matcher, SparkSession], Column] | None = None
         self.matcher: Matcher | None = None
         """What matched the last batch."""
         self.problem: str | None = None
@@ -168,6 +169,15 @@ class EachBatch:
         """Whether to keep what an earlier attempt wrote for a batch."""
         return False
 
+    def _matches(self, matcher: Matcher) -> Column:
+        """The column `matches`. It is reused, because making it takes many calls to the JVM."""
+        key = matcher, SparkSession.active()
+        if self._column is None or self._column[0] != key:
+            payload, document_id, stream, _ = self._columns
+            column = matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
+            self._column = key, column.alias("matches")
+        return self._column[1]
+
     def _process(self, batch: DataFrame, batch_id: int) -> None:
         _, self.problem = self._followed.refresh()
         if self.problem is not None:
@@ -178,7 +188,6 @@ class EachBatch:
             for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
                 _LOG.warning(problem)
             self.matcher = Matcher(population, self._limits, self._rule, transient=True)
-        payload, document_id, stream, _ = self._columns
         joins, index = self._joins, self.matcher.index
         if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
             joins = None
@@ -193,8 +202,7 @@ class EachBatch:
                 return
             if isinstance(joins, BatchJoins):
                 joined = joins.joined(batch, batch_id, index, self._columns)
-            column = self.matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
-            matched = documents.select("*", column.alias("matches"))
+            matched = documents.select("*", self._matches(self.matcher))
             self._handle(matched, None if joined is None else only_of_joins(joined), batch_id)
         finally:
             if caches:
