@@ -17,20 +17,20 @@ from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.spark.column.functions import as_column, as_text
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.buckets.table import join_in_buckets
+from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
-from sardonyx.spark.portability import to_arrow, try_timestamp
+from sardonyx.spark.portability import to_arrow
 from sardonyx.system.storage import Location
 
-__all__ = ["BatchJoins", "join", "only_of_joins", "witness_columns"]
+__all__ = ["BatchJoins", "join", "only_of_joins"]
 
 CHUNK_DOCUMENTS = 4096
 """Documents of a DataFrame that are joined at once; what they have to join with is all that the driver holds of it."""
@@ -142,19 +142,6 @@ class BatchJoins:
         rows += joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, self._ids)
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
         return joined_frame(batch.sparkSession, rows)
-
-
-def witness_columns(*given: str | Column | None) -> list[Column]:
-    """The columns of `WitnessTask`, from payload, document id, stream and timestamp."""
-    payload, document_id, stream, timestamp = given
-    happened = sf.unix_micros(try_timestamp(as_column(timestamp)))
-    return [
-        as_column(payload).alias("payload"),
-        as_text(document_id).alias("document_id"),
-        as_text(stream).alias("stream"),
-        happened.alias("timestamp"),
-        (as_column(timestamp).isNotNull() & happened.isNull()).alias("undated"),
-    ]
 
 
 def _witnesses(documents: DataFrame, task: WitnessTask) -> DataFrame:

@@ -23,10 +23,10 @@ from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.column.task import WitnessTask
-from sardonyx.spark.joins.batch import witness_columns
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
+from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
 
