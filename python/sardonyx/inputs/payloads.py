@@ -19,7 +19,8 @@ from sardonyx.reports import ERRORS_SCHEMA, MATCHES_SCHEMA
 
 __all__ = ["Batch", "Part", "collect", "ids_by_row", "many", "named", "published", "single"]
 
-_NO_ERRORS = ERRORS_SCHEMA.empty_table()
+_NO_ERRORS = pa.table([pa.nulls(0, field.type) for field in ERRORS_SCHEMA], schema=ERRORS_SCHEMA)
+"""`Schema.empty_table` would import pandas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +178,7 @@ def _parts(array: pa.Array | pa.ChunkedArray, start: int, streams: Sequence[str 
     for chunk in array.chunks if isinstance(array, pa.ChunkedArray) else [array]:
         if len(chunk):
             here = None if streams is None else streams[start : start + len(chunk)]
-            named_streams = None if here is None or here.count(None) == len(here) else pa.array(here, pa.string())
+            named_streams = None if here is None or all(name is None for name in here) else pa.array(here, pa.string())
             parts.append(Part(start, chunk, named_streams))
         start += len(chunk)
     return parts
