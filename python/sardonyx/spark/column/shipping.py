@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import shutil
-import tempfile
 import threading
 from collections import deque
 from dataclasses import replace
@@ -20,6 +19,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
 from sardonyx.spark.portability import add_file, is_connect
 from sardonyx.spark.worker import IndexReference
+from sardonyx.system.storage.copies import TemporaryPath
 
 __all__ = ["ShippedIndex"]
 
@@ -46,15 +46,14 @@ class ShippedIndex:
         self.generation = generation
         self._transient = transient
         # Spark knows a file by its name, so each index has its own. A link lasts if the index is replaced meanwhile.
-        self._file = Path(tempfile.mkdtemp(prefix="sardonyx-"), f"sardonyx-{generation.content_hash}.sdx")
-        finalize(self, shutil.rmtree, self._file.parent, ignore_errors=True)
+        self._file = TemporaryPath.named(name := f"sardonyx-{generation.content_hash}.sdx")
         try:
             os.link(generation.path, self._file)
         except OSError:
             shutil.copyfile(generation.path, self._file)
         core = limits.for_core()
         unpacking = limits.model_dump(exclude={"cost_limit", *core})
-        self._reference = IndexReference(self._file.name, generation.content_hash, core, limits.cost_limit, unpacking)
+        self._reference = IndexReference(name, generation.content_hash, core, limits.cost_limit, unpacking)
         self._sessions: WeakSet[SparkSession] = WeakSet()
         self._broadcast: FileBroadcast | None = None
 
@@ -75,7 +74,7 @@ class ShippedIndex:
     def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:
         _destroy_retired()
         if self._broadcast is None or self._broadcast.context is not context:
-            if (size := self._file.stat().st_size) > largest_broadcast(context):
+            if (size := os.path.getsize(self._file)) > largest_broadcast(context):
                 _LOG.warning(
                     "the index (%d MiB) is too large to broadcast, so Spark keeps it on disk until the session ends: "
                     "set spark.driver.memory and spark.executor.memory to more than four times its size",
@@ -83,7 +82,7 @@ class ShippedIndex:
                 )
                 self._transient = False
                 return None
-            self._broadcast = FileBroadcast(context, self._file)
+            self._broadcast = FileBroadcast(context, Path(self._file))
             finalize(self, _RETIRED.append, self._broadcast)
         return self._broadcast
 

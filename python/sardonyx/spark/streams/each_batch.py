@@ -17,6 +17,7 @@ from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
+from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -24,9 +25,6 @@ from sardonyx.spark.streams.followed import FollowedSubscriptions
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["EachBatch", "match_each_batch"]
-
-RETAINED_BATCHES = 10
-"""Batches whose index files are kept. Spark repeats the last one only; the others are for who looks back."""
 
 _LOG = logging.getLogger("sardonyx")
 

@@ -17,9 +17,10 @@ from sardonyx.errors import JoinStateError
 from sardonyx.generations import Generation
 from sardonyx.system.storage import Folder
 
-__all__ = ["BatchLog"]
+__all__ = ["RETAINED_BATCHES", "BatchLog"]
 
 RETAINED_BATCHES = 10
+"""Batches whose records, pins and index files are kept. Spark normally replays only the last one."""
 
 _LOG = logging.getLogger("sardonyx")
 
