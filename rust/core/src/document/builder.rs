@@ -65,6 +65,7 @@ impl TreeBuilder {
             scopes: vec![Scope { parent: u32::MAX, depth: 0, prefix: "xml".into(), uri: XML_URI.into() }],
             text: String::with_capacity(input_bytes / 2),
             values: String::with_capacity(input_bytes / 4),
+            now: 0,
         })
     }
 
@@ -76,6 +77,7 @@ impl TreeBuilder {
         document.text.clear();
         document.values.clear();
         document.nodes.clear();
+        document.now = 0;
         document.nodes.push(Node {
             parent: 0,
             last: 0,

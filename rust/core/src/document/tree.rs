@@ -124,9 +124,24 @@ pub struct Document {
     pub(super) scopes: Vec<Scope>,
     pub(super) text: String,
     pub(super) values: String,
+    pub(super) now: i64,
 }
 
 impl Document {
+    /// What `current-dateTime()` is for this document: its arrival, in microseconds since 1970, UTC.
+    ///
+    /// The core reads no clock: it is 0 until [`Self::set_now`] is called.
+    #[inline]
+    pub fn now(&self) -> i64 {
+        self.now
+    }
+
+    /// Sets [`Self::now`].
+    #[inline]
+    pub fn set_now(&mut self, microseconds: i64) {
+        self.now = microseconds;
+    }
+
     /// All nodes in document order.
     #[inline]
     pub fn nodes(&self) -> &[Node] {
