@@ -11,6 +11,7 @@ pub mod budget;
 pub mod document;
 pub mod index;
 pub mod join;
+pub mod library;
 pub mod matcher;
 pub mod paths;
 pub mod pattern;

@@ -1,0 +1,114 @@
+//! Casts between atomic types (Functions and Operators 3.1, §19).
+
+use super::duration::Duration;
+use super::failure::{Failure, Outcome, not_castable};
+use super::moment::Moment;
+use super::number::{decimal_to_float, parse_decimal, parse_double, parse_float, parse_integer};
+use super::text::trim;
+use super::types::AtomicType;
+use super::value::Atomic;
+use rust_decimal::Decimal;
+use rust_decimal::prelude::ToPrimitive;
+
+/// `value cast as wanted`. It reads a text once, for which the caller is charged.
+///
+/// # Errors
+/// `FORG0001` for text that is no value of the type, `XPTY0004` for types between which there is no cast, `FOCA0001`
+/// to `FOCA0003`, `FODT0001` and `FODT0002` for values that do not fit.
+pub fn cast<'a>(value: &Atomic<'a>, wanted: AtomicType) -> Outcome<Atomic<'a>> {
+    match (value, wanted) {
+        (_, AtomicType::String) => Ok(Atomic::String(value.to_text())),
+        (_, AtomicType::Untyped) => Ok(Atomic::Untyped(value.to_text())),
+        (Atomic::Untyped(text) | Atomic::String(text), _) => parse(text, wanted),
+        _ if value.atomic_type() == wanted => Ok(value.clone()),
+        (Atomic::Boolean(value), _) if wanted.is_numeric() => cast(&Atomic::Integer(i64::from(*value)), wanted),
+        (_, AtomicType::Boolean) if value.is_numeric() => value.truth().map(Atomic::Boolean),
+        (_, AtomicType::Double) if value.is_numeric() => value.to_double().map(Atomic::Double),
+        (_, AtomicType::Float) if value.is_numeric() => Ok(Atomic::Float(to_float(value))),
+        (_, AtomicType::Decimal) if value.is_numeric() => to_decimal(value).map(Atomic::Decimal),
+        (_, AtomicType::Integer) if value.is_numeric() => to_integer(value).map(Atomic::Integer),
+        (Atomic::DateTime(moment), AtomicType::Date) => Ok(Atomic::Date(moment.date())),
+        (Atomic::DateTime(moment), AtomicType::Time) => Ok(Atomic::Time(moment.time())),
+        (Atomic::Date(moment), AtomicType::DateTime) => Ok(Atomic::DateTime(*moment)),
+        _ => match (value.as_duration(), wanted) {
+            (Some(value), AtomicType::Duration) => Ok(Atomic::Duration(value)),
+            (Some(value), AtomicType::DayTimeDuration) => {
+                Duration::new(0, value.nanoseconds()).map(Atomic::DayTimeDuration)
+            }
+            (Some(value), AtomicType::YearMonthDuration) => {
+                Duration::new(value.months(), 0).map(Atomic::YearMonthDuration)
+            }
+            _ => {
+                let message = format!("{} can not be cast to {}", value.type_name(), wanted.qualified_name());
+                Err(Failure::dynamic("XPTY0004", message))
+            }
+        },
+    }
+}
+
+fn parse<'a>(text: &str, wanted: AtomicType) -> Outcome<Atomic<'a>> {
+    let invalid = || not_castable(text, wanted.qualified_name());
+    match wanted {
+        AtomicType::Untyped => Ok(Atomic::Untyped(text.to_owned().into())),
+        AtomicType::String => Ok(Atomic::String(text.to_owned().into())),
+        AtomicType::Boolean => parse_boolean(text).map(Atomic::Boolean),
+        AtomicType::Decimal => parse_decimal(text).map(Atomic::Decimal),
+        AtomicType::Integer => parse_integer(text).map(Atomic::Integer),
+        AtomicType::Double => parse_double(text).map(Atomic::Double).ok_or_else(invalid),
+        AtomicType::Float => parse_float(text).map(Atomic::Float).ok_or_else(invalid),
+        AtomicType::Date => Moment::parse(text, wanted).map(Atomic::Date),
+        AtomicType::Time => Moment::parse(text, wanted).map(Atomic::Time),
+        AtomicType::DateTime => Moment::parse(text, wanted).map(Atomic::DateTime),
+        AtomicType::Duration => Duration::parse(text, wanted).map(Atomic::Duration),
+        AtomicType::DayTimeDuration => Duration::parse(text, wanted).map(Atomic::DayTimeDuration),
+        AtomicType::YearMonthDuration => Duration::parse(text, wanted).map(Atomic::YearMonthDuration),
+    }
+}
+
+/// The boolean that a text stands for.
+///
+/// # Errors
+/// `FORG0001` for any other text.
+pub fn parse_boolean(text: &str) -> Outcome<bool> {
+    match trim(text) {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(not_castable(text, "xs:boolean")),
+    }
+}
+
+/// A number as the nearest float.
+pub(super) fn to_float(number: &Atomic<'_>) -> f32 {
+    match number {
+        Atomic::Integer(value) => *value as f32,
+        Atomic::Decimal(value) => decimal_to_float(*value),
+        _ => number.to_number() as f32,
+    }
+}
+
+/// The error of a number that a type lacks; `code` is that of a finite one.
+fn does_not_fit(number: &Atomic<'_>, code: &'static str) -> Failure {
+    let code = if number.to_number().is_finite() { code } else { "FOCA0002" };
+    Failure::dynamic(code, format!("{} does not fit", number.to_text().as_str()))
+}
+
+/// A number as a decimal; of a double or float, the shortest decimal that tells it from all others.
+pub(super) fn to_decimal(number: &Atomic<'_>) -> Outcome<Decimal> {
+    let digits = match number {
+        Atomic::Integer(value) => return Ok((*value).into()),
+        Atomic::Decimal(value) => return Ok(*value),
+        Atomic::Float(value) => value.to_string(),
+        _ => number.to_number().to_string(),
+    };
+    parse_decimal(&digits).map_err(|_| does_not_fit(number, "FOCA0001"))
+}
+
+/// A number without its fraction.
+pub(super) fn to_integer(number: &Atomic<'_>) -> Outcome<i64> {
+    let integer = match number {
+        Atomic::Integer(value) => Some(*value),
+        Atomic::Decimal(value) => value.trunc().to_i64(),
+        _ => number.to_number().to_i64(),
+    };
+    integer.ok_or_else(|| does_not_fit(number, "FOCA0003"))
+}

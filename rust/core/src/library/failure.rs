@@ -1,0 +1,99 @@
+//! Why an evaluation gives no value, and the meter that bounds its cost.
+
+use std::rc::Rc;
+
+/// Cost of an item that is kept: the limit bounds memory too.
+pub const KEEPING: u64 = 8;
+
+/// An error that the recommendations define.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DynamicError {
+    /// Its code, such as `FORG0001`.
+    pub code: &'static str,
+    /// What went wrong.
+    pub message: String,
+}
+
+/// Why an evaluation gives no value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// A dynamic error.
+    Dynamic(Rc<DynamicError>),
+    /// It would cost more than the [`Meter`] allows.
+    CostLimit,
+}
+
+/// Result of an evaluation.
+pub type Outcome<T> = Result<T, Failure>;
+
+impl Failure {
+    /// A dynamic error.
+    #[cold]
+    pub fn dynamic(code: &'static str, message: impl Into<String>) -> Failure {
+        Failure::Dynamic(Rc::new(DynamicError { code, message: message.into() }))
+    }
+
+    /// The code of a dynamic error.
+    pub fn code(&self) -> Option<&'static str> {
+        match self {
+            Failure::Dynamic(error) => Some(error.code),
+            Failure::CostLimit => None,
+        }
+    }
+}
+
+/// The beginning of a text in quotes, for messages.
+pub(super) fn quoted(text: &str) -> String {
+    format!("{:?}", &text[..text.char_indices().nth(40).map_or(text.len(), |(at, _)| at)])
+}
+
+/// The error of a text that is no value of a type.
+#[cold]
+pub(super) fn not_castable(text: &str, wanted: &str) -> Failure {
+    Failure::dynamic("FORG0001", format!("{} is no {wanted}", quoted(text)))
+}
+
+/// Counts work in units: a node visited, a value compared, 16 bytes of text read or 2 written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Meter {
+    /// What has been counted.
+    pub cost: u64,
+    /// The most that may be counted.
+    pub limit: u64,
+}
+
+impl Meter {
+    /// A meter that has counted nothing.
+    pub fn new(limit: u64) -> Meter {
+        Meter { cost: 0, limit }
+    }
+
+    /// Counts so many units.
+    ///
+    /// # Errors
+    /// More cost than the limit.
+    #[inline]
+    pub fn charge(&mut self, units: u64) -> Outcome<()> {
+        // What is refused is not done, so it costs nothing more.
+        self.cost = self.cost.saturating_add(units).min(self.limit.saturating_add(1));
+        if self.cost > self.limit { Err(Failure::CostLimit) } else { Ok(()) }
+    }
+
+    /// Counts reading so many bytes of text.
+    ///
+    /// # Errors
+    /// More cost than the limit.
+    #[inline]
+    pub fn charge_text(&mut self, bytes: usize) -> Outcome<()> {
+        self.charge(1 + bytes as u64 / 16)
+    }
+
+    /// Counts making a text of so many bytes, for which memory is needed.
+    ///
+    /// # Errors
+    /// More cost than the limit.
+    #[inline]
+    pub fn charge_made(&mut self, bytes: usize) -> Outcome<()> {
+        self.charge(1 + bytes as u64 / 2)
+    }
+}
