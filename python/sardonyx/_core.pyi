@@ -173,16 +173,32 @@ class Index:
 
         It is not needed: what is due is merged in the background. The population and its generation stay the same.
         """
-    def match(self, payload: bytes | str, stream: str | None = None, matcher: Matcher = "inverted") -> list[str]:
-        """Ids of the satisfied subscriptions, sorted; of transformations those that have a result."""
-    def transform(self, payload: bytes | str, stream: str | None = None) -> list[tuple[str, str]]:
+    def match(
+        self,
+        payload: bytes | str,
+        stream: str | None = None,
+        matcher: Matcher = "inverted",
+        arrival_us: int | None = None,
+    ) -> list[str]:
+        """Ids of the satisfied subscriptions, sorted; of transformations those that have a result.
+
+        `arrival_us`, here and below, is what `current-dateTime()` is: microseconds since 1970, by default the clock.
+        """
+    def transform(
+        self, payload: bytes | str, stream: str | None = None, arrival_us: int | None = None
+    ) -> list[tuple[str, str]]:
         """The results of the transformations that have one: subscription id and XML text, sorted by id."""
     def results(
-        self, payload: bytes | str, stream: str | None, matcher: Matcher, view: View
+        self, payload: bytes | str, stream: str | None, matcher: Matcher, view: View, arrival_us: int | None = None
     ) -> list[tuple[str, str | None]]:
         """As `match`, with what each transformation made, by the subscriptions of a moment."""
     def match_nodes(
-        self, payload: bytes | str, stream: str | None = None, matcher: Matcher = "inverted", node_limit: int = 1000
+        self,
+        payload: bytes | str,
+        stream: str | None = None,
+        matcher: Matcher = "inverted",
+        node_limit: int = 1000,
+        arrival_us: int | None = None,
     ) -> list[tuple[str, list[MatchedNode]]]:
         """As `match`, with the nodes that each selected; none for transformations and values that are no node-sets."""
     def first_nodes(self, payload: bytes | str) -> list[tuple[str, str, str]]:
@@ -201,6 +217,7 @@ class Index:
         view: View | None = None,
         sharing: int = 1,
         routing: Index | None = None,
+        arrivals_us: Any | None = None,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
 
@@ -210,7 +227,8 @@ class Index:
         subscription could not be evaluated), `kind`, `message`, `line`, `column`, `offset` (uint64, nullable). A null
         payload is an error of kind `missing_payload`. With `sharing` each document may cost one part of so many.
         With `routing` there is a third batch, of the same pass over the documents: `document` and `subscription_id` of
-        what `routing.route_batch` gives, those that could not be evaluated among them.
+        what `routing.route_batch` gives, those that could not be evaluated among them. `arrivals_us` is one
+        `arrival_us` for all, or an int64 array; the clock is read once, for those that have none.
         """
     def route_batch(self, payloads: Any, streams: Any | None = None, threads: int = 1) -> tuple[Any, Any]:
         """Which targets want documents: tables as those of `match_batch`, with one match of each target.
@@ -219,7 +237,9 @@ class Index:
         search for a target ends with the first filter that is satisfied, which is the one in the table. A target that
         has none, but a filter that could not be evaluated, is in the errors once. Other languages are not looked at.
         """
-    def explain(self, subscription_id: str, payload: bytes | str, stream: str | None = None) -> dict[str, Any]:
+    def explain(
+        self, subscription_id: str, payload: bytes | str, stream: str | None = None, arrival_us: int | None = None
+    ) -> dict[str, Any]:
         """Why a document does or does not satisfy a subscription.
 
         Keys: `matched` (bool), `query` (str), `access` (list of str: the access predicates that lead to it),
@@ -240,7 +260,11 @@ class Index:
     def joins(self) -> int:
         """How many joins are registered."""
     def explain_transformation(
-        self, subscription_id: str, payload: bytes | str | None = None, stream: str | None = None
+        self,
+        subscription_id: str,
+        payload: bytes | str | None = None,
+        stream: str | None = None,
+        arrival_us: int | None = None,
     ) -> dict[str, Any]:
         """The plan of a transformation, and what it gives of a document.
 
@@ -249,7 +273,7 @@ class Index:
         same), `why`), `matched` (bool), `result` and `error` (str or None).
         """
     def transformation_groups(
-        self, payload: bytes | str, stream: str | None = None
+        self, payload: bytes | str, stream: str | None = None, arrival_us: int | None = None
     ) -> list[tuple[str, list[list[list[str]]]]]:
         """The results of a document as groups of lists, before any XML is constructed, sorted by subscription.
 
@@ -407,10 +431,12 @@ class JoinState:
         together: bool = False,
         threads: int = 1,
         arrivals_us: Sequence[int] | None = None,
+        now_us: Any | None = None,
     ) -> dict[str, Any]:
         """Join documents, each as a batch of its own or all together.
 
-        `arrivals_us` says when each arrived; without it none is too far ahead.
+        `arrivals_us` says when each arrived; without it none is too far ahead. `now_us` is what
+        `current-dateTime()` is in the results that they complete, given as to `Index.match_batch`.
 
         Keys: record batches `notifications` (`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`,
         `timestamp_us`, `result`), `derived` (`document`, `stream`, `document_id`, `timestamp_us`, `payload`) and

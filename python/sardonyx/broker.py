@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any, Literal, get_args, overload
 from warnings import warn
@@ -33,8 +33,8 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.session import JoinSession, sharing, to_microseconds
-from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode
+from sardonyx.joins.session import JoinSession, sharing
+from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, MatcherName
@@ -366,9 +366,9 @@ class Broker(OldBroker):
         >>> broker.transform("<shop><item><name>pen</name><price>50</price></item></shop>")
         {}
         """
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, arrival = payloads.single(document)
         with payloads.named(name):
-            return dict(self._index.transform(payload, stream))
+            return dict(self._index.transform(payload, stream, arrival))
 
     @overload
     def match(self, document: Document | bytes | str, nodes: Literal[False] = False) -> list[str]: ...
@@ -386,11 +386,11 @@ class Broker(OldBroker):
         >>> broker.match("<shop><item><price>5</price></item></shop>", nodes=True)[0].nodes[0].path
         '/shop/item'
         """
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, arrival = payloads.single(document)
         try:  # `payloads.named` would cost as much as a small document
             if not nodes:
-                return self._index.match(payload, stream, self._matcher)
-            found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit)
+                return self._index.match(payload, stream, self._matcher, arrival)
+            found = self._index.match_nodes(payload, stream, self._matcher, self._settings.node_limit, arrival)
         except DocumentError as error:
             error.document_id = name
             raise
@@ -407,21 +407,27 @@ class Broker(OldBroker):
         >>> broker.results("<book><title>Emma</title></book>")
         [('all', None), ('titles', '<titles><title>Emma</title></titles>')]
         """
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, arrival = payloads.single(document)
         try:
-            return self._index.results(payload, stream, self._matcher, self._index.view())
+            return self._index.results(payload, stream, self._matcher, self._index.view(), arrival)
         except DocumentError as error:
             error.document_id = name
             raise
 
     def match_batch(
-        self, documents: Any, *, streams: Sequence[str | None] | None = None, threads: int | None = None
+        self,
+        documents: Any,
+        *,
+        streams: Sequence[str | None] | None = None,
+        threads: int | None = None,
+        arrival: datetime | Sequence[datetime] | None = None,
     ) -> MatchReport:
         """Match many documents at once, on several threads and outside the interpreter's lock.
 
         `documents` is a sequence of `Document`, bytes or text, or an Arrow array or chunked array of binary or string
         type. A document that cannot be processed is a row of the report's `errors`. `streams` has the stream of each
-        document, if the documents do not name it themselves.
+        document, if the documents do not name it themselves. `arrival` is their `Document.arrival`, if they have none:
+        one for all or one for each; by default the clock is read once.
 
         >>> broker = Broker()
         >>> broker.register("1", "/a")
@@ -429,12 +435,13 @@ class Broker(OldBroker):
         >>> report.ids(), report.errors["document"].to_pylist()
         ([['1'], [], []], [2])
         """
-        return self._match(documents, streams, threads, self._index.view())
+        return self._match(documents, streams, arrival, threads, self._index.view())
 
     def _match(
         self,
         documents: Any,
         streams: Sequence[str | None] | None,
+        arrival: datetime | Sequence[datetime] | None,
         threads: int | None,
         view: _core.View,
         shares: int = 1,
@@ -442,11 +449,11 @@ class Broker(OldBroker):
     ) -> MatchReport:
         started = time.perf_counter()
         workers = threads or self._settings.threads or _processors()
-        batch = payloads.many(documents, streams)
+        batch = payloads.many(documents, streams, arrival)
         routing = None if routes is None else routes.index
         parts = []
         for part in batch.parts:
-            given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing)
+            given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
             matches, errors, *wanted = self._index.match_batch(*given)
             parts.append((part.start, (matches, errors)))
             if routes is not None:
@@ -533,26 +540,27 @@ class Broker(OldBroker):
         while chunk := payloads.published(items if together else islice(items, _PUBLISH_DOCUMENTS)):
             count += len(chunk)
             # Everything is matched and joined with the subscriptions of one moment.
-            view = self._index.view()
+            view, now = self._index.view(), datetime.now(UTC)
             # From the first document on that is published while there is a join.
             self._has_joined = self._has_joined or view.joins > 0
             if not self._has_joined:
-                self._notify(chunk, threads, view, notifications, letters, routes=routes)
+                self._notify(chunk, now, threads, view, notifications, letters, routes=routes)
             else:
                 workers = threads or self._settings.threads or _processors()
-                joined = self._session.publish(self._index, chunk, together, workers)
-                self._notify(chunk, threads, joined.view, notifications, letters, routes=routes)
+                joined = self._session.publish(self._index, chunk, together, workers, now)
+                self._notify(chunk, now, threads, joined.view, notifications, letters, routes=routes)
                 notifications.extend(joined.notifications)
                 letters.extend(joined.dead_letters)
                 repetitions += joined.repetitions
                 derived += joined.derived
                 for shares, start, end in sharing(joined.origins):
-                    self._notify(joined.derived[start:end], threads, joined.view, notifications, letters, shares)
+                    self._notify(joined.derived[start:end], now, threads, joined.view, notifications, letters, shares)
         return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
 
     def _notify(
         self,
         documents: Sequence[Document],
+        now: datetime,
         threads: int | None,
         view: _core.View,
         notifications: list[Notification],
@@ -562,9 +570,9 @@ class Broker(OldBroker):
     ) -> None:
         """Match documents, and add the notifications and dead letters of filters and transformations.
 
-        With `shares`, each document may cost that fraction of what one may.
+        Those without an arrival arrive `now`. With `shares`, each document may cost that fraction of what one may.
         """
-        report = self._match(documents, None, threads, view, shares, routes)
+        report = self._match(documents, None, now, threads, view, shares, routes)
         names = [document.document_id for document in documents]
         notifications.extend(report.notifications(names, [each.stream for each in documents], self.notification_ids))
         letters.extend(report.dead_letters(names))
@@ -600,13 +608,13 @@ class Broker(OldBroker):
             raise TypeError(
                 f"subscription {subscription!r} is no join, so it needs one document, not {len(others) + 1}"
             )
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, arrival = payloads.single(document)
         with payloads.named(name):
             if known.language == "xquery":
-                said = self._index.explain_transformation(subscription, payload, stream)
+                said = self._index.explain_transformation(subscription, payload, stream, arrival)
                 details = {**said, "stream_matched": known.stream in (None, stream)}
                 return Explanation.of_transformation(known, stream, said, payload)._with(details)
-            filtered = self._index.explain(subscription, payload, stream)
+            filtered = self._index.explain(subscription, payload, stream, arrival)
             return Explanation.of_filter(known, stream, filtered, payload)._with(filtered)
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
@@ -621,9 +629,9 @@ class Broker(OldBroker):
         >>> broker.groups("<d><i><a>1</a><a>2</a></i><i><b>3</b></i></d>")
         {'t': [[['<a>1</a>', '<a>2</a>'], []], [[], ['<b>3</b>']]]}
         """
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, arrival = payloads.single(document)
         with payloads.named(name):
-            return dict(self._index.transformation_groups(payload, stream))
+            return dict(self._index.transformation_groups(payload, stream, arrival))
 
     def save(self, path: str | os.PathLike[str]) -> str:
         """Write all subscriptions to one file, atomically; returns the hash of its content.
@@ -695,7 +703,7 @@ def _dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | st
     given = []
     before = 0
     for number, document in enumerate(documents):
-        payload, stream, name = payloads.single(document)
+        payload, stream, name, _ = payloads.single(document)
         moment = document.timestamp if isinstance(document, Document) else None
         before = before + 1_000_000 if moment is None else to_microseconds(moment)
         if name is None or not is_unicode(name):

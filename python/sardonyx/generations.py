@@ -19,6 +19,7 @@ import hashlib
 import logging
 import re
 import socket
+import time
 import uuid
 from contextlib import suppress
 from dataclasses import dataclass
@@ -39,6 +40,7 @@ __all__ = [
     "is_published",
     "pin",
     "pinned",
+    "pinned_arrival",
     "pinned_batches",
     "publish_generation",
     "unpin",
@@ -140,7 +142,7 @@ def pin(directory: Location, checkpoint: Location, batch_id: int) -> Generation:
             value = _pointer(root)
             while _register(root, home, value["file"]) and (latest := _pointer(root)) != value:
                 value = latest
-            pins.write_json(name, value)
+            pins.write_json(name, value | {"arrival_us": time.time_ns() // 1000})
     chosen = Generation._from_json(value, root)
     if not Path(chosen.path).exists():
         raise GenerationError(
@@ -154,6 +156,14 @@ def pinned(directory: Location, checkpoint: Location, batch_id: int) -> Generati
     """What a batch was pinned to; None if it was not, or no longer is."""
     value = (_home(checkpoint) / PINS).read_json(f"{batch_id}.json")
     return None if value is None else Generation._from_json(value, _root(directory))
+
+
+def pinned_arrival(checkpoint: Location, batch_id: int) -> int | None:
+    """When a batch was pinned, in microseconds since 1970: the arrival of its documents, also when it is replayed.
+
+    None if it has no pin, or one of an earlier release.
+    """
+    return ((_home(checkpoint) / PINS).read_json(f"{batch_id}.json") or {}).get("arrival_us")
 
 
 def pinned_batches(checkpoint: Location) -> list[int]:

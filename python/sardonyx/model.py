@@ -9,7 +9,7 @@ from __future__ import annotations
 import reprlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, TypeAlias
 
 from sardonyx.compat.members import OldSubscription, id_keyword
@@ -30,6 +30,12 @@ __all__ = [
 Namespaces: TypeAlias = Mapping[str, str | Sequence[str]]
 """For each prefix the URI that it stands for, or a list of them."""
 
+FILTER_LANGUAGES = ("xpath", "xpath3")
+"""The languages of filters; the others are `xquery` and `xscl`."""
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND = timedelta(microseconds=1)
+
 
 @id_keyword
 @dataclass(frozen=True, slots=True)
@@ -47,7 +53,7 @@ class Subscription(OldSubscription):
     query: str
     """The text of the query."""
     language: str = "xpath"
-    """The language of the query: `xpath` (a filter), `xquery` (a transformation) or `xscl` (a join)."""
+    """The language of the query: `xpath` or `xpath3` (a filter), `xquery` (a transformation) or `xscl` (a join)."""
     namespaces: Namespaces | None = field(default=None, hash=False)
     """The prefixes of the query, each with a URI or a list of them. The empty prefix stands for element names without a
     prefix."""
@@ -80,6 +86,9 @@ class Document:
     """The stream it belongs to."""
     timestamp: datetime | None = None
     """When it happened, for joins; in UTC if it has no zone. None means: as its stream declares, or when it arrives."""
+    arrival: datetime | None = field(default=None, kw_only=True, compare=False, repr=False)
+    """What `current-dateTime()` is for it; in UTC if it has no zone. None means: the time at which it is matched. It
+    does not affect the windows of joins, nor the equality of documents."""
 
     def __post_init__(self) -> None:
         """Refuse fields of the wrong type here, where their maker is at hand, and not where it is published."""
@@ -95,6 +104,8 @@ class Document:
         # The missing moment of pandas (NaT) is a datetime too, of no year.
         if self.timestamp is not None and not (isinstance(self.timestamp, datetime) and self.timestamp.year >= 1):
             raise _wrong("timestamp", self.timestamp, "a datetime or None")
+        if self.arrival is not None and not (isinstance(self.arrival, datetime) and self.arrival.year >= 1):
+            raise _wrong("arrival", self.arrival, "a datetime or None")
 
 
 def check_stream(stream: object) -> None:
@@ -127,6 +138,25 @@ def in_utc(moment: datetime) -> datetime:
     '2026-05-01T10:00:00+00:00'
     """
     return moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
+
+
+def to_microseconds(moment: datetime) -> int:
+    """A moment as microseconds since 1970 in UTC; one without a zone is UTC.
+
+    >>> to_microseconds(datetime(1970, 1, 1, 0, 0, 1))
+    1000000
+    """
+    # A zone may say nothing of its offset; then there is none.
+    return ((moment.replace(tzinfo=UTC) if moment.utcoffset() is None else moment) - _EPOCH) // _MICROSECOND
+
+
+def from_microseconds(us: int) -> datetime:
+    """The moment of microseconds since 1970, in UTC; `OverflowError` beyond the years 1 to 9999.
+
+    >>> from_microseconds(1_000_000).isoformat()
+    '1970-01-01T00:00:01+00:00'
+    """
+    return _EPOCH + us * _MICROSECOND
 
 
 def _wrong(name: str, value: object, needed: str) -> TypeError:

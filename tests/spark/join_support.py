@@ -162,7 +162,7 @@ class Driver:
         assert pc.sum(pc.list_value_length(rows["errors"])).as_py() == 0
         engine, witnesses, said = self.joins.join(number, generation, self.now_us, rows)
         self.told.rows[number] = pa.Table.from_batches(
-            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, NotificationIds())
+            joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, NotificationIds(), self.now_us)
         )
         self.told.repetitions[number] = said["repetitions"]
         unpin(self.checkpoint, oldest_batch(self.checkpoint) or 0)

@@ -266,7 +266,7 @@ def test_the_sql_function_gives_the_values_of_the_column(spark, orders):
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
-    [(pa.array(["<a/>"]), "two or three arguments"), ((pa.array(["<a/>"]), pa.array([1.5])), "cast it to string")],
+    [(pa.array(["<a/>"]), "two to four arguments"), ((pa.array(["<a/>"]), pa.array([1.5])), "cast it to string")],
 )
 def test_wrong_sql_arguments_are_named(spark, arguments, message):
     with pytest.raises(SettingsError, match=message):

@@ -11,7 +11,8 @@ import pytest
 from sardonyx import Broker, Document
 from sardonyx.errors import SettingsError
 from sardonyx.joins import session
-from sardonyx.joins.session import JoinSession, to_microseconds
+from sardonyx.joins.session import JoinSession
+from sardonyx.model import to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
 SECOND = 1_000_000

@@ -8,6 +8,7 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +21,7 @@ from rich.text import Text
 from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter, Namespaces
+from sardonyx.model import DeadLetter, Namespaces, in_utc
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
@@ -50,6 +51,20 @@ def pairs(what: str) -> Callable[[click.Context, click.Parameter, tuple[str, ...
         return pairs
 
     return parse
+
+
+def _moment(_context: click.Context, parameter: click.Parameter, text: str | None) -> datetime | None:
+    try:
+        return None if text is None else in_utc(datetime.fromisoformat(text))
+    except (ValueError, OverflowError):
+        raise click.BadParameter(f"{text!r} is not a time such as 2026-05-01T12:00:00Z", param=parameter) from None
+
+
+ARRIVAL = click.option(
+    "--arrival", callback=_moment, metavar="TIME",
+    help="What current-dateTime() is in queries: ISO 8601, in UTC if it has no zone.  [default: now]",
+)  # fmt: skip
+"""The option that makes answers repeatable."""
 
 
 def sources_option(others: str = "or a folder of these") -> Callable[[Callable[..., Any]], Callable[..., Any]]:

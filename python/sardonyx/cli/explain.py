@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict
+from dataclasses import asdict, replace
+from datetime import datetime
 from pathlib import Path
 
 import click
@@ -23,6 +24,7 @@ from sardonyx.model import DeadLetter
 @RECORD
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
+@common.ARRIVAL
 @click.option("--json", "as_json", is_flag=True, help="One JSON object instead of a tree.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
 @click.pass_context
@@ -37,6 +39,7 @@ def explain(
     record: str | None,
     profile_name: str | None,
     stream: str | None,
+    arrival: datetime | None,
     as_json: bool,
     documents: tuple[str, ...],
 ) -> None:
@@ -72,7 +75,7 @@ def explain(
         reader = FileReader.of(record, settings.dtd, settings.limits)
         given = []
         try:
-            given = [read_one(name, stream, reader, profile) for name in documents]
+            given = [replace(read_one(name, stream, reader, profile), arrival=arrival) for name in documents]
             explanation = broker.explain(subscription_id, *given)
         except UnknownSubscriptionError as error:
             raise click.BadParameter(str(error), param_hint="--subscription-id") from error

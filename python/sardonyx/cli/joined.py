@@ -5,15 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import TimestampError
-from sardonyx.joins.session import Joined, JoinSession, from_microseconds, payloads_of, to_microseconds
-from sardonyx.model import DeadLetter, Document, Namespaces
+from sardonyx.joins.session import Joined, JoinSession, payloads_of
+from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
@@ -37,11 +37,11 @@ class Joiner:
             declared["namespaces"] = namespaces  # a profile gives a prefix several URIs
             self._clock = _core.JoinState(cost_limit=cost_limit, **declared)
 
-    def join(self, documents: Sequence[Document]) -> Joined:
+    def join(self, documents: Sequence[Document], now: datetime) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""
         letters: list[DeadLetter] = []
         dated = list(self._arriving(documents) if self._clock is None else self._saying(documents, letters))
-        joined = self._session.publish(self._index, dated, False, self._settings.threads or 1)
+        joined = self._session.publish(self._index, dated, False, self._settings.threads or 1, now)
         return replace(joined, dead_letters=(*letters, *joined.dead_letters))
 
     def _arriving(self, documents: Sequence[Document]) -> Iterator[Document]:

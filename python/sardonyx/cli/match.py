@@ -6,7 +6,8 @@ import functools
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import get_args
 
@@ -64,6 +65,7 @@ class Outcome:
     help="Where to find the time in a document, for joins: ISO 8601, RFC 2822, or seconds since 1970.  "
     "[default: each happens just after the one named before it]",
 )
+@common.ARRIVAL
 @click.option("--matcher", type=click.Choice(get_args(MatcherName)),
               help="The shared index, the XPush machine (for very many similar documents), or every query in turn "
               "(slow, and simple enough to be obviously correct).  [default: inverted]")  # fmt: skip
@@ -83,6 +85,7 @@ def match(
     profile_name: str | None,
     stream: str | None,
     timestamp: str | None,
+    arrival: datetime | None,
     matcher: MatcherName | None,
     threads: int | None,
     nodes: bool,
@@ -141,16 +144,17 @@ def match(
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
         joiner = Joiner(population.broker, settings, timestamp, prefixes) if stats["joins"] else None
         output.refused(list(population.report.refused))
+        now = arrival or datetime.now(UTC)
         done = found = letters = 0
         is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
-                outcomes = _match(population.broker, batch, nodes)
+                outcomes = _match(population.broker, batch, nodes, now)
                 for document, outcome in zip(batch, outcomes, strict=True):
                     if outcome.letters and isinstance(document, Document):
                         outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
                 if joiner is not None:
-                    outcomes += _join(population.broker, joiner, batch, outcomes, nodes)
+                    outcomes += _join(population.broker, joiner, batch, outcomes, nodes, now)
                 output.add(outcomes)
                 found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
                 letters += sum(len(outcome.letters) for outcome in outcomes)
@@ -174,18 +178,23 @@ def _batches(documents: Iterator[Document | DeadLetter]) -> Iterator[list[Docume
 
 
 def _join(
-    broker: Broker, joiner: Joiner, batch: list[Document | DeadLetter], outcomes: list[Outcome], nodes: bool
+    broker: Broker,
+    joiner: Joiner,
+    batch: list[Document | DeadLetter],
+    outcomes: list[Outcome],
+    nodes: bool,
+    now: datetime,
 ) -> list[Outcome]:
     """Add what joins say to the outcomes of their documents; gives the outcomes of documents that joins made."""
-    joined = joiner.join([document for document in batch if isinstance(document, Document)])
+    joined = joiner.join([document for document in batch if isinstance(document, Document)], now)
     of = {outcome.name: outcome for outcome in outcomes}
     for letter in joined.dead_letters:
         of[letter.document_id or ""].letters.append(letter)
     outcomes[-1].joined.extend(joined.notifications)
-    return _match(broker, list(joined.derived), nodes)
+    return _match(broker, list(joined.derived), nodes, now)
 
 
-def _match(broker: Broker, batch: list[Document | DeadLetter], nodes: bool) -> list[Outcome]:
+def _match(broker: Broker, batch: list[Document | DeadLetter], nodes: bool, now: datetime) -> list[Outcome]:
     outcomes = [
         Outcome(document.document_id or "", [], {}, [], [document] if isinstance(document, DeadLetter) else [])
         for document in batch
@@ -194,15 +203,16 @@ def _match(broker: Broker, batch: list[Document | DeadLetter], nodes: bool) -> l
     if nodes:
         for row, document in readable:
             try:
-                selections = broker.match(document, nodes=True)
-                outcomes[row].texts.update(broker.transform(document))
+                arrived = replace(document, arrival=now)
+                selections = broker.match(arrived, nodes=True)
+                outcomes[row].texts.update(broker.transform(arrived))
                 outcomes[row].selections.extend(selections)
                 outcomes[row].found.extend(selection.subscription_id for selection in selections)
             except (DocumentError, EvaluationError) as error:
                 error.document_id = document.document_id
                 outcomes[row].letters.append(DeadLetter.of(error))
         return outcomes
-    report = broker.match_batch([document for _row, document in readable])
+    report = broker.match_batch([document for _row, document in readable], arrival=now)
     for (row, _document), found, texts in zip(readable, report.ids(), report.results(), strict=True):
         outcomes[row].found.extend(found)
         outcomes[row].texts.update(texts)

@@ -17,7 +17,7 @@ from sardonyx.compat.cli import old_flag
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.session import from_microseconds
+from sardonyx.model import from_microseconds
 from sardonyx.system.locations import is_remote, local_path
 
 if TYPE_CHECKING:
@@ -107,6 +107,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     type=click.Choice(["driver", "executors"]),
     help="Where joins run. A stream continues as it began.  [default: executors; driver for a stream]",
 )
+@common.ARRIVAL
 @click.option("--cores", type=click.IntRange(1), help="Tasks at once, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="What became of each batch, as JSON lines on standard output.")
 @click.pass_context
@@ -181,7 +182,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
             if "options" in own:
                 own["options"] = {**(of_file.get("options") or {}), **own["options"]}
             settings[part] = {**of_file, **own}
-    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "cores"):
+    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
     if given.get("allow_state_loss"):

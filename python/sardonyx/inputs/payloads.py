@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import mmap
+import reprlib
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from itertools import groupby
 from typing import Any
 
@@ -14,10 +16,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.errors import DocumentError, EncodingError, MissingPayloadError
-from sardonyx.model import Document, check_stream
+from sardonyx.model import Document, check_stream, to_microseconds
 from sardonyx.reports import ERRORS_SCHEMA, MATCHES_SCHEMA
 
-__all__ = ["Batch", "Part", "collect", "ids_by_row", "many", "named", "published", "single"]
+__all__ = ["Batch", "Part", "arrivals_us", "collect", "ids_by_row", "many", "named", "published", "single"]
+
+Moments = list[datetime | None]
 
 _NO_ERRORS = pa.table([pa.nulls(0, field.type) for field in ERRORS_SCHEMA], schema=ERRORS_SCHEMA)
 """`Schema.empty_table` would import pandas."""
@@ -33,6 +37,8 @@ class Part:
     """The documents."""
     streams: pa.Array | None
     """Their streams."""
+    arrivals_us: pa.Array | int
+    """The arrival of each, or one for all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,27 +55,28 @@ class Batch:
     """Rows whose text is not Unicode (lone surrogates), which Arrow cannot hold; they are null in the parts."""
 
 
-def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, str | None]:
-    """Payload, stream and id of a document.
+def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, str | None, int | None]:
+    """Payload, stream, id and arrival in microseconds of a document.
 
     Raises `EncodingError` for text that is not Unicode, `MissingPayloadError` for None, `TypeError` for other things.
     """
     if isinstance(document, Document):
         payload, stream, name = document.payload, document.stream, document.document_id
+        arrival = None if document.arrival is None else to_microseconds(document.arrival)
     else:
-        payload, stream, name = document, None, None
+        payload, stream, name, arrival = document, None, None, None
     if type(payload) is bytes:
-        return payload, stream, name
+        return payload, stream, name, arrival
     if isinstance(payload, str):
         try:
             payload.encode()
         except UnicodeEncodeError as error:
             raise _not_unicode(error, name) from None
-        return payload, stream, name
+        return payload, stream, name, arrival
     _kind(payload)
     if payload is None:
         raise MissingPayloadError("the payload is null", document_id=name)
-    return bytes(payload), stream, name
+    return bytes(payload), stream, name, arrival
 
 
 def _not_unicode(error: UnicodeEncodeError, document_id: str | None = None) -> EncodingError:
@@ -100,11 +107,31 @@ def named(document_id: str | None) -> Iterator[None]:
         raise
 
 
-def many(documents: Any, streams: Sequence[str | None] | None = None) -> Batch:
-    """The batch for a sequence of documents or an Arrow array; raises `TypeError` for anything else."""
+def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array | int:
+    """Arrivals as the core takes them, with `now` for those that are missing; one number if all are the same.
+
+    >>> second = datetime(1970, 1, 1, 0, 0, 1)
+    >>> arrivals_us([None, None], second), arrivals_us([second.replace(second=2), None], second).to_pylist()
+    (1000000, [2000000, 1000000])
+    """
+    first = moments[0] if moments else None
+    if all(moment is first for moment in moments):
+        return to_microseconds(first or now)
+    return pa.array([to_microseconds(moment or now) for moment in moments], pa.int64())
+
+
+def many(
+    documents: Any, streams: Sequence[str | None] | None = None, arrival: datetime | Sequence[datetime] | None = None
+) -> Batch:
+    """The batch for a sequence of documents or an Arrow array; raises `TypeError` for anything else.
+
+    `arrival` counts for documents without their own: one for all or one for each, and by default the clock.
+    """
+    now = arrival if isinstance(arrival, datetime) else datetime.now(UTC)
+    moments = None if arrival is None or isinstance(arrival, datetime) else _moments(arrival)
     streams = None if streams is None else _names(streams)
     if hasattr(documents, "__arrow_c_array__") or hasattr(documents, "__arrow_c_stream__"):
-        return _from_arrow(documents, streams)
+        return _from_arrow(documents, streams, moments, now)
     if isinstance(documents, str | bytes | Document):
         raise TypeError("match_batch needs a sequence of documents; use match for a single one")
     items = list(documents)
@@ -112,6 +139,9 @@ def many(documents: Any, streams: Sequence[str | None] | None = None) -> Batch:
         streams = [item.stream if isinstance(item, Document) else None for item in items]
     elif len(streams) != len(items):
         raise ValueError(f"there are {len(items)} documents and {len(streams)} streams")
+    _check_count(len(items), moments)
+    if any(own := [item.arrival if isinstance(item, Document) else None for item in items]):
+        moments = own if moments is None else [first or second for first, second in zip(own, moments, strict=True)]
     payloads = [item.payload if isinstance(item, Document) else item for item in items]
     unreadable: dict[int, EncodingError] = {}
     parts: list[Part] = []
@@ -128,7 +158,7 @@ def many(documents: Any, streams: Sequence[str | None] | None = None) -> Batch:
                     unreadable[start + row] = _not_unicode(error)
                     run[row] = None
         array = pa.array(run, pa.string() if kind is str else pa.binary())
-        parts.extend(_parts(array, start, streams))
+        parts.extend(_parts(array, start, streams, moments, now))
         start += len(run)
     size = sum(part.payloads.nbytes for part in parts)
     return Batch(tuple(parts), len(items), size, unreadable)
@@ -145,6 +175,21 @@ def _names(streams: Any) -> list[str | None]:
     return names
 
 
+def _moments(given: Any) -> Moments:
+    """Arrivals as a list; raises `TypeError` if one is none."""
+    moments = given.to_pylist() if isinstance(given, pa.Array | pa.ChunkedArray) else given
+    if not isinstance(moments, Sequence) or not all(each is None or isinstance(each, datetime) for each in moments):
+        raise TypeError(
+            f"arrival is {reprlib.repr(given)}; it must be a datetime, or a sequence with one for each document"
+        )
+    return list(moments)
+
+
+def _check_count(documents: int, moments: Moments | None) -> None:
+    if moments is not None and len(moments) != documents:
+        raise ValueError(f"there are {documents} documents and {len(moments)} arrivals")
+
+
 def _kind(payload: object) -> type[Any]:
     if isinstance(payload, str):
         return str
@@ -153,7 +198,7 @@ def _kind(payload: object) -> type[Any]:
     raise TypeError(f"a document must be Document, bytes or str, not {type(payload).__name__}")
 
 
-def _from_arrow(documents: Any, streams: Sequence[str | None] | None) -> Batch:
+def _from_arrow(documents: Any, streams: Sequence[str | None] | None, moments: Moments | None, now: datetime) -> Batch:
     array = documents if isinstance(documents, pa.Array | pa.ChunkedArray) else None
     if array is None:
         array = pa.chunked_array(documents) if hasattr(documents, "__arrow_c_stream__") else pa.array(documents)
@@ -168,18 +213,26 @@ def _from_arrow(documents: Any, streams: Sequence[str | None] | None) -> Batch:
     kinds = (pa.types.is_binary, pa.types.is_large_binary, pa.types.is_string, pa.types.is_large_string)
     if not any(kind(array.type) for kind in kinds):
         raise TypeError(f"documents must have a binary or string type, not {array.type}")
-    parts = _parts(array, 0, streams)
+    _check_count(len(array), moments)
+    parts = _parts(array, 0, streams, moments, now)
     return Batch(tuple(parts), len(array), sum(part.payloads.nbytes for part in parts), {})
 
 
-def _parts(array: pa.Array | pa.ChunkedArray, start: int, streams: Sequence[str | None] | None) -> list[Part]:
+def _parts(
+    array: pa.Array | pa.ChunkedArray,
+    start: int,
+    streams: Sequence[str | None] | None,
+    moments: Moments | None,
+    now: datetime,
+) -> list[Part]:
     # pa.array gives a chunked array by itself when a run has more bytes than one array's offsets can count.
     parts = []
     for chunk in array.chunks if isinstance(array, pa.ChunkedArray) else [array]:
         if len(chunk):
             here = None if streams is None else streams[start : start + len(chunk)]
             named_streams = None if here is None or all(name is None for name in here) else pa.array(here, pa.string())
-            parts.append(Part(start, chunk, named_streams))
+            arrivals = arrivals_us([] if moments is None else moments[start : start + len(chunk)], now)
+            parts.append(Part(start, chunk, named_streams, arrivals))
         start += len(chunk)
     return parts
 

@@ -45,7 +45,7 @@ class Fragment:
 
 def decode(payload: bytes | str) -> str:
     """The text of a document as the parser reads it, without a byte order mark. Raises `EncodingError`."""
-    payload, _, _ = single(payload)
+    payload = single(payload)[0]
     return payload.removeprefix("\ufeff") if isinstance(payload, str) else _core.decode(payload)
 
 

@@ -6,39 +6,18 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from itertools import groupby
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
-from sardonyx.model import DeadLetter, Document, Notification, is_unicode
+from sardonyx.inputs.payloads import arrivals_us
+from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
 __all__ = ["JOIN_ERRORS", "JoinSession", "Joined", "from_microseconds", "payloads_of", "to_microseconds"]
-
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_MICROSECOND = timedelta(microseconds=1)
-
-
-def to_microseconds(moment: datetime) -> int:
-    """A moment as microseconds since 1970 in UTC; one without a zone is UTC.
-
-    >>> to_microseconds(datetime(1970, 1, 1, 0, 0, 1))
-    1000000
-    """
-    # A zone may say nothing of its offset; then there is none.
-    return ((moment.replace(tzinfo=UTC) if moment.utcoffset() is None else moment) - _EPOCH) // _MICROSECOND
-
-
-def from_microseconds(us: int) -> datetime:
-    """The moment of microseconds since 1970, in UTC; `OverflowError` beyond the years 1 to 9999.
-
-    >>> from_microseconds(1_000_000).isoformat()
-    '1970-01-01T00:00:01+00:00'
-    """
-    return _EPOCH + us * _MICROSECOND
 
 
 def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
@@ -96,8 +75,10 @@ class JoinSession:
         says_itself = document.stream is not None and document.stream in (self._settings.timestamps or {})
         return None if says_itself else arrival
 
-    def publish(self, index: _core.Index, documents: Sequence[Document], together: bool, threads: int) -> Joined:
-        """Join documents, each as a batch of its own or all `together`.
+    def publish(
+        self, index: _core.Index, documents: Sequence[Document], together: bool, threads: int, now: datetime
+    ) -> Joined:
+        """Join documents, each as a batch of its own or all `together`; those without an arrival arrive `now`.
 
         What is wrong with a document altogether (not well-formed, ...) is not reported here but where it is matched.
         """
@@ -115,9 +96,16 @@ class JoinSession:
             together,
             threads,
             arrivals,
+            arrivals_us([d.arrival for d in documents], now),
         )
         derived = [
-            Document(row["document_id"], row["payload"], row["stream"], from_microseconds(row["timestamp_us"]))
+            Document(
+                row["document_id"],
+                row["payload"],
+                row["stream"],
+                from_microseconds(row["timestamp_us"]),
+                arrival=documents[row["document"]].arrival or now,
+            )
             for row in said["derived"].to_pylist()
         ]
         letters += [

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import pyarrow as pa
@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs import payloads
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, from_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.relational.databases import Connection, Reader, connected
 from sardonyx.relational.documents import Shredder
@@ -106,10 +106,15 @@ class Matcher:
         return self.population.update(on_progress)
 
     def match_batch(
-        self, documents: Any, *, streams: Sequence[str | None] | None = None, threads: int | None = None
+        self,
+        documents: Any,
+        *,
+        streams: Sequence[str | None] | None = None,
+        threads: int | None = None,
+        arrival: datetime | Sequence[datetime] | None = None,
     ) -> MatchReport:
         """Match documents, given as to `Broker.match_batch`, with the same report."""
-        return self._match(documents, streams, threads or self._threads, None)
+        return self._match(documents, streams, arrival, threads or self._threads, None)
 
     def publish_many(self, documents: Iterable[Document | bytes | str]) -> PublishReport:
         """Match documents and make the notifications; `Store.publish` writes them.
@@ -141,14 +146,19 @@ class Matcher:
         ['document_condition', 'document_slot', 'document_range', 'decided', 'undecided']
         """
         steps: list[StepReport] = []
-        self._match(documents, streams, 1, steps)
+        self._match(documents, streams, None, 1, steps)
         return steps
 
     def _match(
-        self, documents: Any, streams: Sequence[str | None] | None, threads: int, steps: list[StepReport] | None
+        self,
+        documents: Any,
+        streams: Sequence[str | None] | None,
+        arrival: datetime | Sequence[datetime] | None,
+        threads: int,
+        steps: list[StepReport] | None,
     ) -> MatchReport:
         started = time.perf_counter()
-        batch = payloads.many(documents, streams)
+        batch = payloads.many(documents, streams, arrival)
         found: list[tuple[int, tuple[pa.RecordBatch, pa.RecordBatch]]] = []
         with self._matching:
             version = self._reader.state()[0]
@@ -164,7 +174,9 @@ class Matcher:
                         for start in range(0, len(part.payloads), _DOCUMENTS):
                             given = part.payloads.slice(start, _DOCUMENTS)
                             of = None if part.streams is None else part.streams.slice(start, _DOCUMENTS)
-                            said = self._match_part(given, of, threads, steps)
+                            at = part.arrivals_us
+                            at = at if isinstance(at, int) else at.slice(start, _DOCUMENTS)
+                            said = self._match_part(given, of, at, threads, steps)
                             found += [(part.start + start, batches) for batches in said]
             except BaseException:
                 # Temporary tables may have been rolled back.
@@ -205,7 +217,12 @@ class Matcher:
             return list(connection.exec_driver_sql(select).scalars())
 
     def _match_part(
-        self, given: pa.Array, streams: pa.Array | None, threads: int, steps: list[StepReport] | None
+        self,
+        given: pa.Array,
+        streams: pa.Array | None,
+        arrivals_us: pa.Array | int,
+        threads: int,
+        steps: list[StepReport] | None,
     ) -> Iterator[tuple[pa.RecordBatch, pa.RecordBatch]]:
         """Matches and errors, counted from the first of these documents."""
         errors = self._shredder.shred(given, streams, threads)
@@ -224,8 +241,9 @@ class Matcher:
             readable = pc.invert(pc.is_in(pa.array(range(len(given)), pa.uint32()), value_set=errors["document"]))
             places = pc.indices_nonzero(readable)
             chosen = None if streams is None else streams.take(places).to_pylist()
+            numbers = undecided["number"].unique().to_numpy()
             for report in self._verifier.match(
-                given.take(places), chosen, undecided["number"].unique().to_numpy(), threads
+                given.take(places), chosen, _moments(arrivals_us, places), numbers, threads
             ):
                 yield _placed(report.matches, places), _placed(report.errors, places)
 
@@ -271,6 +289,13 @@ def _connect(store: Store, database: Any, schema: str | None) -> tuple[Connectio
         opened = open_duckdb()
         return DuckdbConnection(opened), SparkConnection(database, opened)
     raise SettingsError(f"database is {database!r}; it must be None, 'duckdb', the path of a file or a SparkSession")
+
+
+def _moments(arrivals_us: pa.Array | int, places: pa.Array) -> datetime | list[datetime]:
+    """The arrivals of some documents."""
+    if isinstance(arrivals_us, int):
+        return from_microseconds(arrivals_us)
+    return list(map(from_microseconds, arrivals_us.take(places).to_pylist()))
 
 
 def _placed(table: pa.Table, places: pa.Array) -> pa.RecordBatch:

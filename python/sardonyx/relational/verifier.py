@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 
 import pyarrow as pa
 
@@ -38,12 +39,17 @@ class Verifier:
         self._broker = Broker(self._settings)
 
     def match(
-        self, payloads: pa.Array, streams: Sequence[str | None] | None, numbers: Integers, threads: int
+        self,
+        payloads: pa.Array,
+        streams: Sequence[str | None] | None,
+        arrival: datetime | Sequence[datetime],
+        numbers: Integers,
+        threads: int,
     ) -> Iterator[MatchReport]:
         """The matches of subscriptions, given by their numbers; of very many in several parts."""
         for start in range(0, len(numbers), _MOST_HELD):
             self._hold(numbers[start : start + _MOST_HELD])
-            yield self._broker.match_batch(payloads, streams=streams, threads=threads)
+            yield self._broker.match_batch(payloads, streams=streams, threads=threads, arrival=arrival)
 
     def _hold(self, numbers: Integers) -> None:
         new = [number for number in numbers.tolist() if number not in self._held]

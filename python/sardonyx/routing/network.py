@@ -7,6 +7,7 @@ import re
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow as pa
@@ -86,7 +87,9 @@ class Network:
     def publish(self, site: str, *documents: Document | bytes | str) -> Delivery:
         """Publish documents at a site, and follow them wherever they are wanted."""
         self._router(site)
-        given = [Arrival(replace(one, payload=_bytes(one))) for one in payloads.published(documents)]
+        now = datetime.now(UTC)
+        published = payloads.published(documents)
+        given = [Arrival(replace(one, payload=_bytes(one), arrival=one.arrival or now)) for one in published]
         waiting = deque([(site, given)])
         notifications: dict[str, list[Notification]] = {}
         dead_letters: dict[str, list[DeadLetter]] = {}

@@ -69,7 +69,8 @@ def arrivals(
     The headers `document-id`, `stream`, `timestamp` (ISO 8601) and `source` say what they are called; `root-site`,
     `origin-site` and `parts` count on links only. Without headers the key is the id; without a key it is `site`,
     partition and offset. What was published here by nobody who is among the `sources` of this site, although it names
-    one, is refused. A timestamp that cannot be read is told of, and the record's own time counts.
+    one, is refused. A timestamp that cannot be read is told of, and the record's own time counts. That time
+    is also a document's arrival, unless the header `arrival-time` gives one, as sites do on links.
 
     >>> (one, other), refused = arrivals(
     ...     [Received(b"m1", b"<a/>", [("stream", b"alerts")], 0, 6), Received(None, b"<a/>", None, 0, 7)], "london", {}
@@ -94,13 +95,15 @@ def arrivals(
                 refused.append(dead_letter(name, "source", reason))
                 continue
             stream = stream or sources[source].get("stream")
-        happened = _moment(said.get("timestamp"))
-        if happened is None:
-            happened = _since_1970(sent_us)
-            if (text := said.get("timestamp")) is not None:
-                reason = f"its header timestamp is {text!r}; it must be ISO 8601, of the years 1 to 9999 in UTC"
+        times = []
+        for header in ("timestamp", "arrival-time"):
+            text = said.get(header)
+            moment = None if text is None else _moment(text)
+            if moment is None and text is not None:
+                reason = f"its header {header} is {text!r}; it must be ISO 8601, of the years 1 to 9999 in UTC"
                 refused.append(dead_letter(name, "timestamp", reason))
-        arrival = Arrival(Document(name, value, stream, happened), root, source, parts)
+            times.append(moment or _since_1970(sent_us))
+        arrival = Arrival(Document(name, value, stream, times[0], arrival=times[1]), root, source, parts)
         if origin is not None:
             arrival = RerootedArrival(*arrival)
             arrival.origin = origin
@@ -118,9 +121,10 @@ def _refusal(source: str, stream: str | None, sources: Mapping[str, Mapping[str,
     return None
 
 
-def _moment(text: str | None) -> datetime | None:
+@lru_cache(maxsize=16)
+def _moment(text: str) -> datetime | None:
     try:
-        return None if text is None else in_utc(datetime.fromisoformat(text))
+        return in_utc(datetime.fromisoformat(text))
     except (ValueError, OverflowError):
         return None
 

@@ -292,6 +292,7 @@ class Router:
             "document-id": document.document_id,
             "stream": document.stream,
             "timestamp": document.timestamp and document.timestamp.isoformat(),
+            "arrival-time": document.arrival and document.arrival.isoformat(),
             "root-site": tree,
             "source": arrival.source,
             "parts": arrival.parts,

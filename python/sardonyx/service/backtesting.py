@@ -92,7 +92,7 @@ def backtest(
 def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool | None:
     """Whether a stored document would have notified; None if the draft cannot be evaluated on it."""
     payload = row.payload or history.payload_of(queries.store, row.number)
-    document = Document(str(row.number), payload, row.stream or None)
+    document = Document(str(row.number), payload, row.stream or None, arrival=row.received_at)
     try:
         names = broker.match(document)
     except (DocumentError, EvaluationError):

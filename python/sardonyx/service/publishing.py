@@ -20,6 +20,7 @@ from sardonyx.service.formats.references import References
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
+from sardonyx.store.documents import arrived
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import BrokerMatcher
@@ -139,7 +140,8 @@ class Publisher:
     def _write(self, group: Sequence[_Request]) -> list[Published]:
         started = time.perf_counter()
         population = self._population
-        batch = Batch([document for request in group for document in request.documents], population.profile)
+        documents = arrived([document for request in group for document in request.documents])
+        batch = Batch(documents, population.profile)
         also = {name: names for request in group for name, names in request.also.items()}
 
         def select(document: Document, matched: Sequence[str]) -> Sequence[str]:

@@ -375,7 +375,9 @@ class Service(Queries):
             stored = self.document(document)
             if stored is None:
                 raise DocumentError(f"there is no document of number {document}")
-            document = Document(stored.document_id, stored.payload, stored.stream, stored.timestamp)
+            document = Document(
+                stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at
+            )
         if isinstance(subscription, str):
             known = self.subscription(subscription)
             if known is None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -26,10 +28,10 @@ _STORED = sa.select(tables.document.c.document_id).where(
     tables.document.c.document_id.in_(sa.bindparam("ids", expanding=True)),
 )
 _INSERT = (
-    "INSERT INTO document (document_id, stream, timestamp, payload) VALUES {} "
+    "INSERT INTO document (document_id, stream, timestamp, received_at, payload) VALUES {} "
     "ON CONFLICT (stream, document_id) DO NOTHING RETURNING document_id, number"
 )
-_ROW = {"sqlite": "(?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s)"}
+_ROW = {"sqlite": "(?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s)"}
 _INSERT_ROWS = 1000
 
 _DECLARATION = 200
@@ -49,19 +51,26 @@ def is_storable(name: str) -> bool:
 
 
 def refusal(document: Document) -> DeadLetter | None:
-    """The dead letter of a document whose id, stream or timestamp a database cannot hold; None for all others."""
+    """The dead letter of a document whose id, stream or times a database cannot hold; None for all others."""
     for what, name in (("document_id", document.document_id), ("stream", document.stream or "")):
         if not is_storable(name):
             known = f"{what} {name[:50]!a}{'...' if len(name) > 50 else ''}"
             reason = f"has a NUL or surrogate character or more than {LONGEST_NAME} bytes"
             message = f"{known} {reason}, which the store cannot hold"
             return DeadLetter("invalid_field", message, document_id=document.document_id)
-    try:
-        _ = None if document.timestamp is None else in_utc(document.timestamp)
-    except OverflowError:
-        message = f"timestamp is {document.timestamp}; in UTC it must be in the years 1 to 9999"
-        return DeadLetter("invalid_field", message, document_id=document.document_id)
+    for what, moment in (("timestamp", document.timestamp), ("arrival", document.arrival)):
+        try:
+            _ = None if moment is None else in_utc(moment)
+        except OverflowError:
+            message = f"{what} is {moment}; in UTC it must be in the years 1 to 9999"
+            return DeadLetter("invalid_field", message, document_id=document.document_id)
     return None
+
+
+def arrived(documents: Sequence[Document]) -> list[Document]:
+    """The documents, each with the arrival that it is matched and stored with: its own, or else now."""
+    now = datetime.now(UTC)
+    return [each if each.arrival is not None else replace(each, arrival=now) for each in documents]
 
 
 def runs(documents: Sequence[Document]) -> Iterator[list[Document]]:
@@ -97,7 +106,7 @@ def stored(connection: sa.Connection, documents: Sequence[Document]) -> set[tupl
 def write_documents(
     connection: sa.Connection, documents: Sequence[Document]
 ) -> tuple[dict[str, int], dict[str, int], list[DeadLetter]]:
-    """Write documents; returns the numbers of new ones and of duplicates, by id, and a letter for each conflict."""
+    """Write `arrived` documents; returns by id the numbers of new ones and duplicates, and letters for conflicts."""
     if not documents:
         return {}, {}, []
     table = tables.document
@@ -106,6 +115,7 @@ def write_documents(
             "document_id": document.document_id,
             "stream": document.stream or "",
             "timestamp": document.timestamp,
+            "received_at": document.arrival,
             "payload": as_bytes(document.payload),
         }
         for document in documents
@@ -113,9 +123,12 @@ def write_documents(
     if any(len(document.payload or b"") > _LARGE_BYTES for document in documents):
         connection.info["has_large_parameters"] = True  # for `Database.writing`
     dialect = connection.dialect
-    for row in rows:
-        if row["timestamp"] is not None and (convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect)):
-            row["timestamp"] = convert(row["timestamp"])
+    if convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect):
+        for name in ("timestamp", "received_at"):
+            # Most documents share their arrival.
+            written = {moment: convert(moment) for moment in {row[name] for row in rows}}
+            for row in rows:
+                row[name] = written[row[name]]
     numbers: dict[str, int] = {}
     for start in range(0, len(rows), _INSERT_ROWS):
         some = rows[start : start + _INSERT_ROWS]

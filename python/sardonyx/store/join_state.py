@@ -121,6 +121,7 @@ class JoinMemory:
             if not rows:
                 return
             self._broker.publish_many(
-                Document(row.document_id, row.payload, row.stream or None, row.timestamp) for row in rows
+                Document(row.document_id, row.payload, row.stream or None, row.timestamp, arrival=row.received_at)
+                for row in rows
             )
             after = rows[-1].number

@@ -27,7 +27,7 @@ _NAMESAKES = 100
 """Documents that are read for one stated id, newest first: some senders reuse an id for ever."""
 
 _document, _alias = tables.document.c, tables.document_alias.c
-_IN_STREAM = sa.select(_document.number, _document.document_id, _document.payload).where(
+_IN_STREAM = sa.select(_document.number, _document.document_id, _document.payload, _document.received_at).where(
     _document.stream == sa.bindparam("stream")
 )
 _BY_IDS = _IN_STREAM.where(_document.document_id.in_(sa.bindparam("ids", expanding=True)))
@@ -147,7 +147,7 @@ class Lookup:
     def _read(self, statement: sa.Executable, stream: str | None, **values: object) -> Iterator[Found]:
         with self._connection() as connection:
             rows = connection.execute(statement, {"stream": stream or "", **values}).all()
-        return (Found(number, Document(name, payload, stream)) for number, name, payload in rows)
+        return (Found(number, Document(name, payload, stream, arrival=at)) for number, name, payload, at in rows)
 
     def _connection(self, writes: bool = False) -> AbstractContextManager[sa.Connection]:
         source = self._source

@@ -13,7 +13,7 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import notifications, tables
 from sardonyx.store.contents import share_results, write_derived
 from sardonyx.store.db.database import Database
-from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
+from sardonyx.store.documents import arrived, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row
 from sardonyx.store.records import Published
@@ -71,7 +71,7 @@ class Transaction:
 
     def publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
         """Publish documents with distinct ids (see `documents.runs`); `match` gets those that are new."""
-        connection = self.connection
+        connection, run = self.connection, arrived(run)
         refused = {each.document_id: letter for each in run if (letter := self._refusal(each)) is not None}
         storable = [each for each in run if each.document_id not in refused]
         numbers, duplicates, conflicts = write_documents(connection, storable)

@@ -21,7 +21,7 @@ from sardonyx.store import tables
 from sardonyx.store.changes import Changes, load, read_changes
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.database import Database, may_drain, version_of
-from sardonyx.store.documents import key, refusal, runs, stored
+from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
@@ -136,7 +136,8 @@ class Store(Database):
     def publish(self, documents: Iterable[Document | bytes | str], publisher: Publisher) -> PublishReport:
         """Match documents, and write them with their notifications and dead letters in one transaction.
 
-        Those that are bytes or text alone get a new id, as in `Broker.publish_many`.
+        Those that are bytes or text alone get a new id, as in `Broker.publish_many`. The arrival of each, by default
+        now, is stored as `received_at`; delayed matching uses it, and retention counts from it.
 
         A document that the store has already, by stream and id, changes nothing and counts among the `repetitions`; if
         its payload is another one, that is a dead letter of kind `document_differs`. One whose id or stream the store
@@ -146,7 +147,7 @@ class Store(Database):
         What joins keep of documents is in the broker and not in the store, and it stays there if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
         """
-        given = payloads.published(documents)
+        given = arrived(payloads.published(documents))
         # Matching comes first, so that no lock is held meanwhile. Joins must not meet a duplicate.
         with self.reading() as connection:
             version = version_of(connection)

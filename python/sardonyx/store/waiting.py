@@ -240,7 +240,9 @@ class _Round:
         with self._store.reading() as connection:
             documents = connection.execute(asked.where(_document.number.in_(numbers)).order_by(_document.number)).all()
         report = self._broker.match_batch(
-            [each.payload for each in documents], streams=[each.stream or None for each in documents]
+            [each.payload for each in documents],
+            streams=[each.stream or None for each in documents],
+            arrival=[each.received_at for each in documents],
         )
         logged, faults = tables.notification.c, tables.dead_letter.c
         with self._store.writing() as connection:
@@ -280,7 +282,8 @@ class _Round:
                 matched.setdefault(subscription.subscription_id, (subscription, results.get(place)))
         if self._select is None:
             return matched
-        chosen = self._select(Document(document.document_id, document.payload, document.stream or None), list(matched))
+        given = Document(document.document_id, document.payload, document.stream or None, arrival=document.received_at)
+        chosen = self._select(given, list(matched))
         for name in set(chosen).difference(matched):
             matched.update((name, (each, None)) for each in self._by_id.get(name, ()) if _was_in_force(each, document))
         return {name: matched[name] for name in chosen if name in matched}

@@ -9,7 +9,7 @@ use arrow_pyarrow::{FromPyArrow, Table, ToPyArrow};
 use arrow_schema::DataType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use sardonyx_core::matcher::DocumentInput;
+use sardonyx_core::matcher::{Content, DocumentInput};
 
 /// The chunks of a column that Python gives: a `pyarrow.Array` or `ChunkedArray`, or any other array with the Arrow C
 /// data interface.
@@ -149,9 +149,10 @@ impl<'a> Payloads<'a> {
 
     /// The document in a row.
     pub(crate) fn get(&self, row: usize, stream: Option<&'a str>) -> Row<'a> {
-        let binary = |bytes: &'a [u8]| Row::Present(DocumentInput::Bytes(bytes, stream));
+        let present = |content| Row::Present(DocumentInput { content, stream, now: 0 });
+        let binary = |bytes: &'a [u8]| present(Content::Bytes(bytes));
         let text = |bytes: &'a [u8]| match simdutf8::compat::from_utf8(bytes) {
-            Ok(text) => Row::Present(DocumentInput::Text(text, stream)),
+            Ok(text) => present(Content::Text(text)),
             Err(error) => Row::NotUtf8(error.valid_up_to()),
         };
         match *self {
@@ -166,7 +167,7 @@ impl<'a> Payloads<'a> {
     }
 }
 
-/// The documents of chunks; `streams` has one for each, or none.
+/// The documents of chunks; `streams` has one for each, or none. [`crate::arrivals::assign`] says when they arrived.
 pub(crate) fn rows<'a>(payloads: &'a [ArrayRef], streams: &[Option<&'a str>]) -> PyResult<Vec<Row<'a>>> {
     let mut rows = Vec::with_capacity(payloads.iter().map(|chunk| chunk.len()).sum());
     for chunk in payloads {

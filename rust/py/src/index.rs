@@ -5,6 +5,7 @@ mod matching;
 
 use self::extraction::FirstNode;
 use self::matching::Named;
+use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
 use crate::document::{borrow, namespaces, node_list};
 use crate::errors::{Failed, Fields, work};
@@ -88,11 +89,12 @@ impl View {
 struct Batch {
     payloads: Vec<ArrayRef>,
     streams: Option<Vec<ArrayRef>>,
+    arrivals: Option<Arrivals>,
 }
 
 impl Batch {
-    fn new(payloads: Chunks, streams: Option<Chunks>) -> Batch {
-        Batch { payloads: payloads.0, streams: streams.map(|streams| streams.0) }
+    fn new(payloads: Chunks, streams: Option<Chunks>, arrivals: Option<Arrivals>) -> Batch {
+        Batch { payloads: payloads.0, streams: streams.map(|streams| streams.0), arrivals }
     }
 
     /// Does something with the documents.
@@ -109,7 +111,9 @@ impl Batch {
             let message = format!("{count} payloads and {} streams", names.len());
             return Err(PyValueError::new_err(message).into());
         }
-        take(&rows(&self.payloads, &names)?)
+        let mut rows = rows(&self.payloads, &names)?;
+        arrivals::assign(self.arrivals.as_ref(), &mut rows)?;
+        take(&rows)
     }
 }
 
@@ -314,18 +318,33 @@ impl Index {
         })
     }
 
-    #[pyo3(signature = (payload, stream=None, matcher="inverted"))]
-    fn r#match(&self, py: Python<'_>, payload: Payload, stream: Option<&str>, matcher: &str) -> PyResult<Vec<String>> {
+    #[pyo3(signature = (payload, stream=None, matcher="inverted", arrival_us=None))]
+    fn r#match(
+        &self,
+        py: Python<'_>,
+        payload: Payload,
+        stream: Option<&str>,
+        matcher: &str,
+        arrival_us: Option<i64>,
+    ) -> PyResult<Vec<String>> {
         let matcher = Matcher::named(matcher)?;
-        let answers = work(py, || self.answers(&self.subscriptions.view(), &payload, stream, Some(matcher)))?;
+        let answers =
+            work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, Some(matcher)))?;
         Ok(answers.ids.into_iter().map(|(id, _)| id).collect())
     }
 
-    #[pyo3(signature = (payload, stream=None))]
-    fn transform<'py>(&self, py: Python<'py>, payload: Payload, stream: Option<&str>) -> PyResult<Named<'py>> {
-        Ok(work(py, || self.answers(&self.subscriptions.view(), &payload, stream, None))?.named(py))
+    #[pyo3(signature = (payload, stream=None, arrival_us=None))]
+    fn transform<'py>(
+        &self,
+        py: Python<'py>,
+        payload: Payload,
+        stream: Option<&str>,
+        arrival_us: Option<i64>,
+    ) -> PyResult<Named<'py>> {
+        Ok(work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, None))?.named(py))
     }
 
+    #[pyo3(signature = (payload, stream, matcher, view, arrival_us=None))]
     fn results<'py>(
         &self,
         py: Python<'py>,
@@ -333,12 +352,13 @@ impl Index {
         stream: Option<&str>,
         matcher: &str,
         view: &View,
+        arrival_us: Option<i64>,
     ) -> PyResult<Named<'py>> {
         let matcher = Matcher::named(matcher)?;
-        Ok(work(py, || self.answers(&view.0, &payload, stream, Some(matcher)))?.named(py))
+        Ok(work(py, || self.answers(&view.0, &payload, stream, arrival_us, Some(matcher)))?.named(py))
     }
 
-    #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000))]
+    #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000, arrival_us=None))]
     fn match_nodes<'py>(
         &self,
         py: Python<'py>,
@@ -346,12 +366,13 @@ impl Index {
         stream: Option<&str>,
         matcher: &str,
         node_limit: usize,
+        arrival_us: Option<i64>,
     ) -> PyResult<Bound<'py, PyList>> {
         let matcher = Matcher::named(matcher)?;
         let mut found = work(py, || {
             let view = self.subscriptions.view();
             let snapshot = &view.filters;
-            let document = self.parsers.parse(&payload)?;
+            let document = self.parsers.parse(&payload, arrival_us)?;
             let source = payload.source()?;
             let matches = self.match_one(snapshot, &document, stream, matcher)?;
             let mut found = self.selected_nodes(snapshot, &document, &source, &matches, node_limit)?;
@@ -372,7 +393,9 @@ impl Index {
         View(self.subscriptions.view())
     }
 
-    #[pyo3(signature = (payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None))]
+    #[pyo3(signature = (
+        payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None
+    ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
         &self,
@@ -384,9 +407,10 @@ impl Index {
         view: Option<&View>,
         sharing: u64,
         routing: Option<&Index>,
+        arrivals_us: Option<Arrivals>,
     ) -> PyResult<Bound<'py, PyTuple>> {
         let matcher = Matcher::named(matcher)?;
-        let batch = Batch::new(payloads, streams);
+        let batch = Batch::new(payloads, streams, arrivals_us);
         let tables = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
             batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, routing))
@@ -403,7 +427,7 @@ impl Index {
         streams: Option<Chunks>,
         threads: usize,
     ) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyAny>)> {
-        let batch = Batch::new(payloads, streams);
+        let batch = Batch::new(payloads, streams, None);
         let (matches, errors) = work(py, || {
             let snapshot = self.subscriptions.view().filters;
             batch.read(|rows| self.route_inputs(&snapshot, rows, threads))
@@ -411,17 +435,18 @@ impl Index {
         Ok((matches.to_pyarrow(py)?, errors.to_pyarrow(py)?))
     }
 
-    #[pyo3(signature = (subscription_id, payload, stream=None))]
+    #[pyo3(signature = (subscription_id, payload, stream=None, arrival_us=None))]
     fn explain<'py>(
         &self,
         py: Python<'py>,
         subscription_id: &str,
         payload: Payload,
         stream: Option<&str>,
+        arrival_us: Option<i64>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let explained = work(py, || {
             let snapshot = self.subscriptions.view().filters;
-            let document = self.parsers.parse(&payload)?;
+            let document = self.parsers.parse(&payload, arrival_us)?;
             let source = payload.source()?;
             crate::explain::explain(&snapshot, &self.matchers.inverted, subscription_id, &document, &source, stream)
         })?;
@@ -445,20 +470,21 @@ impl Index {
         joins_explained::queries(py, &self.subscriptions.view().joins)
     }
 
-    #[pyo3(signature = (subscription_id, payload=None, stream=None))]
+    #[pyo3(signature = (subscription_id, payload=None, stream=None, arrival_us=None))]
     fn explain_transformation<'py>(
         &self,
         py: Python<'py>,
         subscription_id: &str,
         payload: Option<Payload>,
         stream: Option<&str>,
+        arrival_us: Option<i64>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let (query, strategy, lines, triggers, outcome) = work(py, || {
             let snapshot = self.subscriptions.view().transformations;
             let Some((number, id)) = snapshot.find(subscription_id) else {
                 return Err(Failed::Core(Fields::new("unknown_subscription", "no such transformation is registered")));
             };
-            let document = payload.map(|payload| self.parsers.parse(&payload)).transpose()?;
+            let document = payload.map(|payload| self.parsers.parse(&payload, arrival_us)).transpose()?;
             let planned = document.as_ref().map_or(Cow::Borrowed(&*snapshot), |document| snapshot.plans_for(document));
             let part = &planned.segments[number];
             let subscriber = part.segment.subscriber(id);
@@ -497,15 +523,16 @@ impl Index {
         Ok(dict)
     }
 
-    #[pyo3(signature = (payload, stream=None))]
+    #[pyo3(signature = (payload, stream=None, arrival_us=None))]
     fn transformation_groups<'py>(
         &self,
         py: Python<'py>,
         payload: Payload,
         stream: Option<&str>,
+        arrival_us: Option<i64>,
     ) -> PyResult<Vec<(String, Bound<'py, PyAny>)>> {
         let found = work(py, || {
-            let document = self.parsers.parse(&payload)?;
+            let document = self.parsers.parse(&payload, arrival_us)?;
             Ok(self.subscriptions.view().transformations.groups(&document, stream, self.transform_limits()))
         })?;
         let mut named = Vec::new();

@@ -1,5 +1,6 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
+use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::document::borrow;
 use crate::errors::{Failed, Fields, arrow_error, malformed, work};
@@ -72,6 +73,8 @@ struct Columns {
     times: Vec<Int64Array>,
     /// When they arrived; empty where nobody asks.
     arrivals: Vec<i64>,
+    /// What `current-dateTime()` is in the results that they complete.
+    now: Option<Arrivals>,
 }
 
 impl Columns {
@@ -95,8 +98,15 @@ impl Columns {
             .collect::<PyResult<Vec<_>>>()?;
         let streams = streams.map(|array| text(array, "streams")).transpose()?;
         let texts = texts.map(|texts| texts.0).unwrap_or_default();
-        let columns =
-            Columns { payloads: payloads.0, texts, ids: text(ids, "ids")?, streams, times, arrivals: Vec::new() };
+        let columns = Columns {
+            payloads: payloads.0,
+            texts,
+            ids: text(ids, "ids")?,
+            streams,
+            times,
+            arrivals: Vec::new(),
+            now: None,
+        };
         let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
         let lengths = [
             columns.ids.iter().map(Array::len).sum::<usize>(),
@@ -143,6 +153,7 @@ impl Columns {
                 *document = text;
             }
         }
+        arrivals::assign(self.now.as_ref(), &mut documents)?;
         Ok(documents)
     }
 }
@@ -183,7 +194,7 @@ impl JoinState {
 
     /// Publishes documents; each is a batch of its own unless they are published `together`.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
-                        arrivals_us=None))]
+                        arrivals_us=None, now_us=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -197,9 +208,10 @@ impl JoinState {
         together: bool,
         threads: usize,
         arrivals_us: Option<Vec<i64>>,
+        now_us: Option<Arrivals>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let arrivals = arrivals_us.unwrap_or_default();
-        let columns = Columns { arrivals, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
+        let columns = Columns { arrivals, now: now_us, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
         let (view, (tables, repetitions)) = work(py, || {
             let (view, outcome, errors) = self.published(
                 index,

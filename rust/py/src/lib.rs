@@ -4,6 +4,7 @@
 
 #![deny(unsafe_code)]
 
+mod arrivals;
 mod arrow;
 mod conditions;
 mod decompose;

@@ -25,11 +25,11 @@ impl Parsers {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads a document.
-    pub(crate) fn parse(&self, payload: &Payload) -> Result<Document, Failed> {
+    /// Reads a document; without an `arrival` it arrives now.
+    pub(crate) fn parse(&self, payload: &Payload, arrival: Option<i64>) -> Result<Document, Failed> {
         let waiting = self.idle().pop();
         let mut parser = waiting.unwrap_or_else(|| Parser::new(self.limits.clone()));
-        let document = payload.parse_with(&mut parser);
+        let document = payload.parse_with(&mut parser, arrival);
         if payload.len() < LONG_BYTES {
             self.idle().push(parser);
         }

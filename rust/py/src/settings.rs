@@ -144,17 +144,19 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Payload {
 }
 
 impl Payload {
-    /// Parses it.
+    /// Parses it, as a document that arrives now.
     pub(crate) fn parse(&self, limits: &Limits) -> Result<Document, Failed> {
-        Parser::with_cached(limits, |parser| self.parse_with(parser))
+        Parser::with_cached(limits, |parser| self.parse_with(parser, None))
     }
 
     /// Parses it with a parser that may have read others before.
-    pub(crate) fn parse_with(&self, parser: &mut Parser) -> Result<Document, Failed> {
-        Ok(match self {
+    pub(crate) fn parse_with(&self, parser: &mut Parser, arrival: Option<i64>) -> Result<Document, Failed> {
+        let mut document = match self {
             Payload::Bytes(bytes) => parser.parse(bytes)?,
             Payload::Text(text) => parser.parse_str(text)?,
-        })
+        };
+        document.set_now(crate::arrivals::or_clock(arrival));
+        Ok(document)
     }
 
     /// Its length in bytes.

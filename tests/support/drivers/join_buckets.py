@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pyarrow as pa
 
 from sardonyx import Broker, BrokerSettings, Limits, _core
-from sardonyx.joins.session import to_microseconds
+from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets import task as stages

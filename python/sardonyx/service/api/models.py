@@ -28,7 +28,7 @@ class Draft(Model):
 
     query: str = Field(description="The text of the query.", examples=["//info[severity = 'Severe']"])
     language: str = Field(
-        default="xpath", description="`xpath` (a filter), `xquery` (a transformation) or `xscl` (a join)."
+        default="xpath", description="`xpath` or `xpath3` (a filter), `xquery` (a transformation) or `xscl` (a join)."
     )
     namespaces: dict[str, str | list[str]] | None = Field(
         default=None, description="Prefixes with their URIs. Without any the stream's profile gives them."
@@ -152,7 +152,7 @@ class DocumentState(Model):
     document_id: str = Field(description="The publisher's name for it.")
     stream: str | None = Field(description="Its stream.")
     timestamp: datetime | None = Field(description="When it happened, as its publisher said.")
-    received_at: datetime = Field(description="When it was received.")
+    received_at: datetime = Field(description="When it was received: what `current-dateTime()` is for it.")
     size: Number = Field(description="Bytes.")
     notifications: Number = Field(description="How many subscriptions it matched.")
 
@@ -261,6 +261,9 @@ class Question(Model):
     document: Number | None = Field(default=None, description="The number of a stored document.")
     payload: str | None = Field(default=None, description="Or any document.")
     stream: str | None = Field(default=None, description="The stream of `payload`.")
+    arrival: datetime | None = Field(
+        default=None, description="What `current-dateTime()` is for `payload`; by default now."
+    )
     area: dict[str, Any] | None = Field(default=None, description="The area of `draft`, as GeoJSON.")
 
     def asked(self) -> Subscription | str:

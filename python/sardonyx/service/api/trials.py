@@ -30,7 +30,7 @@ def router(service: Service) -> APIRouter:
             raise InvalidFieldError("give either `document` or `payload`")
         document: Document | int = question.document or 0
         if question.payload is not None:
-            document = Document("document", question.payload, question.stream)
+            document = Document("document", question.payload, question.stream, arrival=question.arrival)
         async with turn(request, service.document_size, question.document):
             said = await run_in_threadpool(
                 lambda: service.explain(question.asked(), document, area=_text(question.area))

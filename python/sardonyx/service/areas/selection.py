@@ -18,7 +18,7 @@ from shapely.geometry.base import BaseGeometry
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, SardonyxError
-from sardonyx.model import Document, Subscription
+from sardonyx.model import FILTER_LANGUAGES, Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.profiles.regions import AreaBlock
 from sardonyx.service.areas.geocodes import Geocodes
@@ -148,7 +148,7 @@ def select(
             assert parts[0].shape is not None
             told = areas.touched(limited, parts[0].shape)
         else:
-            told = _told_by_part(document.payload, limited, parts, areas, find)
+            told = _told_by_part(document, limited, parts, areas, find)
     except (DocumentError, shapely.errors.GEOSException):
         # It exceeds the limits with which profiles read, or has a shape that cannot be compared.
         return subscription_ids
@@ -156,7 +156,7 @@ def select(
 
 
 def _told_by_part(
-    payload: bytes | str,
+    document: Document,
     names: Sequence[str],
     parts: Sequence[Part],
     areas: Areas,
@@ -169,12 +169,12 @@ def _told_by_part(
     selected: dict[str, list[Span] | None] = {}
     for name in (set.union(*touching) & every) - told:
         subscription = find(name)
-        if subscription is None or subscription.language != "xpath":
+        if subscription is None or subscription.language not in FILTER_LANGUAGES:
             told.add(name)
             continue
-        key = f"{subscription.ignore_namespaces} {subscription.namespaces} {subscription.query}"
+        key = f"{subscription.language} {subscription.ignore_namespaces} {subscription.namespaces} {subscription.query}"
         if key not in selected:
-            selected[key] = _selected(subscription, payload) if len(selected) < _QUERIES else None
+            selected[key] = _selected(subscription, document) if len(selected) < _QUERIES else None
         spans = selected[key]
         hit = (part.spans for part, who in zip(parts, touching, strict=True) if name in who)
         if spans is None or any(not places or _overlap(spans, places) for places in hit):
@@ -182,13 +182,15 @@ def _told_by_part(
     return told
 
 
-def _selected(subscription: Subscription, payload: bytes | str) -> list[Span] | None:
+def _selected(subscription: Subscription, document: Document) -> list[Span] | None:
     """Where the nodes stand that a filter selects; None if that cannot be said."""
     broker = Broker(BrokerSettings(node_limit=_NODES))
     try:
         broker.register(subscription)
         # It is of the stream that the subscription reads: otherwise nobody would ask.
-        found = broker.match(Document("document", payload, subscription.stream), nodes=True)
+        found = broker.match(
+            Document("document", document.payload, subscription.stream, arrival=document.arrival), nodes=True
+        )
     except SardonyxError:
         return None
     nodes = [node for result in found for node in result.nodes]

@@ -267,10 +267,12 @@ class Trial:
         stored = self._stored(fields.document)
         return "" if stored is None else as_text(stored.payload or b"")
 
-    def _stream_of_document(self, fields: Fields) -> str | None:
-        """The stream of the chosen document; one that is in no stream yet is tried as if it came in the chosen one."""
+    def _document(self, fields: Fields, text: str) -> Document:
+        """The chosen document; one that is not stored is tried as if it came now, in the chosen stream."""
         stored = None if fields.pasted.strip() else self._stored(fields.document)
-        return fields.stream or None if stored is None else stored.stream
+        if stored is None:
+            return Document("this document", text, fields.stream or None)
+        return Document("this document", text, stored.stream, arrival=stored.received_at)
 
     def _answer(self, fields: Fields, profile: Profile | None) -> Answer:
         answer = Answer()
@@ -286,7 +288,7 @@ class Trial:
             draft, area = Subscription("draft", ""), None
         found: list[Mark] = []
         if text:
-            document = Document("this document", text, self._stream_of_document(fields))
+            document = self._document(fields, text)
             number = int(fields.document) if fields.document.isdecimal() and not fields.pasted.strip() else UNSTORED
             try:
                 # A join needs a document for each of its blocks.

@@ -51,7 +51,9 @@ def incoming(document: Document, profile: Profile | None) -> Document:
     if profile is None or isinstance(document, Incoming):
         return document
     facts = facts_of(document, profile)
-    return Incoming(document.document_id, document.payload, document.stream, document.timestamp, facts)
+    return Incoming(
+        document.document_id, document.payload, document.stream, document.timestamp, facts, arrival=document.arrival
+    )
 
 
 def fingerprint(payload: bytes | str) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import warnings
+from datetime import datetime
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
@@ -16,7 +17,7 @@ from pyspark.sql.types import StructField
 
 from sardonyx.errors import SettingsError
 from sardonyx.generations import Generation
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import Limits
 from sardonyx.spark.column.population import Population, given_limits, prepare
@@ -80,22 +81,30 @@ class Matcher:
         return self.generation.subscriptions
 
     def __call__(
-        self, payload: str | Column, *, document_id: str | Column, stream: str | Column | None = None
+        self,
+        payload: str | Column,
+        *,
+        document_id: str | Column,
+        stream: str | Column | None = None,
+        arrival: str | Column | datetime | None = None,
     ) -> Column:
         """A column with the notifications of each document, or its error; docs/guides/spark.md describes its fields.
 
         `payload` is binary (the document's own encoding counts; it may be compressed) or a string (already decoded).
         `document_id` is read as a string; notification ids depend on it. `stream` is the document's stream, for
-        subscriptions that read only one. Needs an active Spark session, which takes the index to the workers.
+        subscriptions that read only one. `arrival` is what `current-dateTime()` is for the document. By default, and
+        where it is null, that is Spark's `current_timestamp()`, which stays the same when Spark repeats a task or a
+        micro-batch. Needs an active Spark session, which takes the index to the workers.
         """
         function = column_function(MatchTask(self.index.reference(), ids=self._ids))
-        streams = () if stream is None else (as_text(stream),)
-        column: Column = function(as_column(payload), as_text(document_id), *streams)
+        column: Column = function(as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
         return column
 
     def register(self, name: str, spark: SparkSession | None = None) -> None:
-        """Make the column available to Spark SQL as the temporary function `name(payload, document_id[, stream])`.
+        """Make the column available to Spark SQL as a temporary function.
 
+        It is called as `name(payload, document_id[, stream[, arrival]])`, where `arrival` is `unix_micros()` of a
+        timestamp. Without one, each task reads the clock.
         It belongs to `spark` (default: the active session), and replaces a function of that name. Id and stream must be
         strings or integers; other arguments fail the query with `SettingsError`.
 
@@ -119,6 +128,19 @@ def quoted(name: str) -> str:
 def as_text(given: str | Column | None) -> Column:
     """A column as a string."""
     return as_column(given).cast("string")
+
+
+def as_microseconds(given: str | Column | datetime | None) -> Column:
+    """A column of timestamps, or one moment, as microseconds since 1970; `current_timestamp()` stands for null."""
+    now = sf.current_timestamp()
+    return sf.unix_micros(now if given is None else sf.coalesce(as_timestamp(given), now))
+
+
+def as_timestamp(given: str | Column | datetime) -> Column:
+    """A column as a timestamp; a moment without a zone is in UTC."""
+    if isinstance(given, datetime):
+        return sf.timestamp_micros(sf.lit(to_microseconds(given)))
+    return as_column(given).cast("timestamp")
 
 
 def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Protocol
 
 import numpy as np
@@ -43,7 +45,7 @@ class ColumnTask(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MatchTask:
-    """`payload`, `document_id` and optionally `stream` in, `MATCHES` out."""
+    """`payload`, `document_id` and optionally `stream` and `arrival` in, `MATCHES` out."""
 
     index: IndexReference
     output_bytes: int = OUTPUT_BYTES
@@ -55,11 +57,13 @@ class MatchTask:
         index = self.index.index()
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-            matches, errors = index.match_batch(documents.column("payload"), documents.column("stream"), threads=1)
+            payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
+            matches, errors = index.match_batch(payloads, streams, threads=1, arrivals_us=arrivals)
             return pa.record_batch(matches), pa.record_batch(errors)
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
-        for part, matches, errors in answers(map(_arguments, columns), _ARGUMENTS, self.index, ask, self.output_bytes):
+        given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
+        for part, matches, errors in answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes):
             yield from self._values(part, *_within_budget(matches, errors, budget))
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
@@ -153,16 +157,28 @@ def notification_columns(
     return columns
 
 
-def _arguments(given: tuple[pa.Array, ...]) -> tuple[pa.Array, ...]:
-    """Payload, id and stream from the arguments of a call, which in SQL are unchecked and not cast."""
-    if not isinstance(given, tuple) or len(given) not in (2, 3):
-        raise SettingsError("a matcher takes two or three arguments: payload, document_id and optionally stream")
-    payload, *texts = given
+def _arguments(given: tuple[pa.Array, ...], now_us: int) -> tuple[pa.Array, ...]:
+    """Payload, id, stream and arrival from the arguments of a call, which in SQL are unchecked and not cast."""
+    if not isinstance(given, tuple) or len(given) not in (2, 3, 4):
+        raise SettingsError(
+            "a matcher takes two to four arguments: payload, document_id, and optionally stream and arrival"
+        )
+    payload, *texts = given[:3]
     for name, text in zip(_ARGUMENTS[1:], texts, strict=False):
         if text.type not in (pa.string(), pa.large_string(), pa.null()) and not pa.types.is_integer(text.type):
             raise SettingsError(f"{name} is a column of {text.type}; cast it to string")
     texts = [text if pa.types.is_large_string(text.type) else text.cast(pa.string()) for text in texts]
-    return (payload, *texts, pa.nulls(len(payload), pa.string()))[:3]
+    arrivals = _microseconds(given[3]) if len(given) == 4 else pa.nulls(len(payload), pa.int64())
+    arrivals = arrivals.fill_null(now_us) if arrivals.null_count else arrivals
+    return (*(payload, *texts, pa.nulls(len(payload), pa.string()))[:3], arrivals)
+
+
+def _microseconds(moments: pa.Array) -> pa.Array:
+    if pa.types.is_timestamp(moments.type) and moments.type.tz is not None:
+        return moments.cast(pa.timestamp("us", "UTC")).cast(pa.int64())
+    if moments.type != pa.int64() and moments.null_count < len(moments):
+        raise SettingsError(f"arrival is a column of {moments.type}; give unix_micros() of a timestamp")
+    return moments.cast(pa.int64())
 
 
 def _within_budget(

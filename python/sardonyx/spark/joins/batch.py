@@ -6,6 +6,7 @@ import os
 import time
 import warnings
 from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
 
@@ -15,6 +16,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS
+from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.population import given_joins, given_limits, prepare
@@ -54,6 +56,7 @@ def join(
     dtd: str | os.PathLike[str] | None = None,
     notification_ids: IdRule | None = None,
     joins_on: JoinsOn = "executors",
+    arrival: datetime | None = None,
 ) -> DataFrame:
     """Join all documents of a DataFrame, and return the notifications as rows.
 
@@ -61,7 +64,8 @@ def join(
     documents that joins publish. `payload`, `document_id` and `stream` are those of a `Matcher`; `timestamp` is when a
     document happened. If there is none, and `JoinSettings.timestamps` does not find one, the document arrives now.
     Documents are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late.
-    A `timestamp` column without a zone is read in the session's time zone.
+    A `timestamp` column without a zone is read in the session's time zone. `arrival` takes the place of now,
+    also as `current-dateTime()` in results.
 
     It runs at once, not when you use its result. Rows with an `error` are documents that could not be joined.
     `joins_on="executors"` joins in one hash bucket for each shuffle partition, and warns of hot keys. With `"driver"`,
@@ -81,7 +85,7 @@ def join(
             stacklevel=compat.caller_level(),
         )
     settings["lateness_us"] = 0
-    state, arrival_us = {"cost_limit": limits.cost_limit, **settings}, time.time_ns() // 1000
+    state, arrival_us = {"cost_limit": limits.cost_limit, **settings}, to_microseconds(arrival or datetime.now(UTC))
     _core.JoinState(**state)  # reports a mistake here, and not in a worker
     task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
     columns = witness_columns(payload, document_id, stream, timestamp)
@@ -95,7 +99,7 @@ def join(
         ordered = parts.where("witnesses IS NOT NULL").select(*order, "witnesses").orderBy(*order)
         for chunk in _chunks(ordered.toLocalIterator()):
             rows += joined_rows(
-                engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids
+                engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids, arrival_us
             )
     finally:
         parts.unpersist()
@@ -139,7 +143,9 @@ class BatchJoins:
         finally:
             parts.unpersist()
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
-        rows += joined_rows(engine.index, witnesses["document_id"].combine_chunks(), said, self._ids)
+        rows += joined_rows(
+            engine.index, witnesses["document_id"].combine_chunks(), said, self._ids, said["arrival_us"]
+        )
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
         return joined_frame(batch.sparkSession, rows)
 

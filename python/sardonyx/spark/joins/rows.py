@@ -23,7 +23,7 @@ DERIVED_BYTES = 1024 * 1024
 
 
 def joined_rows(
-    index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds
+    index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds, arrival_us: int | None
 ) -> Iterator[pa.RecordBatch]:
     """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
     notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
@@ -36,17 +36,18 @@ def joined_rows(
     for shares, first, end in sharing(derived.column("document").to_pylist()):
         rest = derived.slice(first, end - first)
         while part := rest.slice(0, count):
-            yield from (rows := list(_matched(index, part, shares, rule)))
+            yield from (rows := list(_matched(index, part, shares, rule, arrival_us)))
             rest = rest.slice(len(part))
             count = max(1, min(2 * count, len(part) * DERIVED_BYTES // (1 + sum(each.nbytes for each in rows))))
 
 
 def _matched(
-    index: _core.Index, documents: pa.RecordBatch, shares: int, rule: NotificationIds
+    index: _core.Index, documents: pa.RecordBatch, shares: int, rule: NotificationIds, arrival_us: int | None
 ) -> Iterable[pa.RecordBatch]:
     """What filters and transformations say of documents that joins made; each may cost one part of `shares`."""
     found, errors = map(
-        pa.record_batch, index.match_batch(documents["payload"], documents["stream"], threads=1, sharing=shares)
+        pa.record_batch,
+        index.match_batch(documents["payload"], documents["stream"], threads=1, sharing=shares, arrivals_us=arrival_us),
     )
     ids = documents.column("document_id")
     columns = notification_columns(documents, found, rule)

@@ -138,7 +138,8 @@ class DurableJoins:
         """Join a batch, which is pinned to a generation; returns the engine, the witnesses and what it said.
 
         `rows` are the batch's documents with their witnesses. Where the batch has been joined before, what was written
-        then is used again, provided that it is of the same documents: as if they arrived when they did first.
+        then is used again, provided that it is of the same documents: as if they arrived when they did first. That
+        time is `arrival_us` in what it said.
         """
         engine = self._before(batch_id, generation)
         self._engine = None
@@ -146,7 +147,7 @@ class DurableJoins:
         engine = engine.moved(generation, written.settings)
         said = engine.join(written.witnesses, written.arrival_us)
         self._engine, self._next = engine, batch_id + 1
-        return engine, written.witnesses, said
+        return engine, written.witnesses, said | {"arrival_us": written.arrival_us}
 
     def _before(self, batch_id: int, generation: Generation) -> JoinEngine:
         """The state before a batch; what is no longer needed is dropped, and what will be is written."""

@@ -142,7 +142,8 @@ def _run_once(
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
-    matched = documents.select("*", matches("payload", document_id="document_id", stream="stream").alias("matches"))
+    column = matches("payload", document_id="document_id", stream="stream", arrival=settings.arrival)
+    matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
         names = {name: name for name in ("payload", "document_id", "stream", "timestamp")}
@@ -155,6 +156,7 @@ def _run_once(
                 limits=settings.limits,
                 notification_ids=settings.notification_ids,
                 joins_on=settings.joins_on or "executors",
+                arrival=settings.arrival,
             )
         )
     results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
@@ -234,6 +236,7 @@ def _run_stream(
         settings.notification_ids,
         spark,
         settings.joins_on,
+        settings.arrival,
     )
     each.checkpoint.check_start()
     sink = open_sink(spark, settings, each.checkpoint)

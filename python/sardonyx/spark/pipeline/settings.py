@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
+from datetime import datetime
 from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, PlainValidator, model_validator
@@ -173,6 +174,11 @@ class PipelineSettings(Settings, frozen=True):
     )
     notification_ids: IdRule | None = Field(
         default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
+    )
+    arrival: datetime | None = Field(
+        default=None,
+        description="What `current-dateTime()` is in queries; in UTC if it has no zone. Default: the start of the run, "
+        "or of each micro-batch. The results of a stream's joins always have the latter.",
     )
     allow_state_loss: bool = Field(
         default=False,

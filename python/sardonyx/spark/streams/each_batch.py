@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import logging
 import os
+import time
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
-from sardonyx.generations import clean, pin, unpin
+from sardonyx.generations import clean, pin, pinned_arrival, unpin
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
-from sardonyx.spark.column.functions import Matcher
+from sardonyx.spark.column.functions import Matcher, as_timestamp
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
@@ -27,6 +30,8 @@ from sardonyx.subscriptions.tabular import Defaults
 __all__ = ["EachBatch", "match_each_batch"]
 
 _LOG = logging.getLogger("sardonyx")
+
+_PINNED = "__sardonyx_arrival"
 
 Write = Callable[[DataFrame, int], None]
 
@@ -47,6 +52,7 @@ def match_each_batch(
     allow_state_loss: bool = False,
     notification_ids: IdRule | None = None,
     joins_on: JoinsOn | None = None,
+    arrival: str | Column | datetime | None = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -56,7 +62,8 @@ def match_each_batch(
 
     `write(matched, batch_id)` gets the batch with the new column `matches`. Before that, the generation is pinned in
     the folder `checkpoint`, so a batch that Spark repeats after a crash has the same answers. Let `write` replace or
-    skip what it wrote for the same `batch_id`; then everything is there once.
+    skip what it wrote for the same `batch_id`; then everything is there once. The time of the pin is the default
+    `arrival` of the batch's documents.
 
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. What joins remember of the stream is kept
     below `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless
@@ -92,6 +99,7 @@ def match_each_batch(
         allow_state_loss,
         notification_ids=notification_ids,
         joins_on=joins_on,
+        arrival=arrival,
     )
     each.checkpoint.mark_new()
     return each
@@ -114,6 +122,7 @@ class EachBatch:
         notification_ids: IdRule | None = None,
         spark: SparkSession | None = None,
         joins_on: JoinsOn | None = None,
+        arrival: str | Column | datetime | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -129,6 +138,7 @@ class EachBatch:
         )
         self._handle = handle
         self._columns = columns
+        self._arrival = arrival
         self._limits = limits
         self._rule = chosen_rule(notification_ids)
         self._joins: BatchJoins | BucketJoins | None = None
@@ -172,7 +182,9 @@ class EachBatch:
         key = matcher, SparkSession.active()
         if self._column is None or self._column[0] != key:
             payload, document_id, stream, _ = self._columns
-            column = matcher(payload, document_id=document_id, stream=stream)  # type: ignore[arg-type]
+            pinned = sf.col(_PINNED)
+            arrival = pinned if self._arrival is None else sf.coalesce(as_timestamp(self._arrival), pinned)
+            column = matcher(payload, document_id=document_id, stream=stream, arrival=arrival)  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]
 
@@ -200,7 +212,9 @@ class EachBatch:
                 return
             if isinstance(joins, BatchJoins):
                 joined = joins.joined(batch, batch_id, index, self._columns)
-            matched = documents.select("*", self._matches(self.matcher))
+            arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
+            arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
+            matched = arrived.select("*", self._matches(self.matcher)).drop(_PINNED)
             self._handle(matched, None if joined is None else only_of_joins(joined), batch_id)
         finally:
             if caches:

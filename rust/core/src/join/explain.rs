@@ -216,6 +216,7 @@ impl Work<'_, '_> {
             time: candidate.time,
             version: alone.version(),
             arrival: i64::MAX,
+            now: candidate.document.now(),
             witnesses,
         });
         let outcome =

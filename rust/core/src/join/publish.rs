@@ -30,6 +30,8 @@ pub struct Message<'a> {
     pub version: u64,
     /// When it arrived; `i64::MAX` where nobody asks whether it is ahead of that.
     pub arrival: i64,
+    /// What `current-dateTime()` is in the results that it completes.
+    pub now: i64,
     /// What it has to join with.
     pub witnesses: Witnesses<'a>,
 }
@@ -161,12 +163,12 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
             outcome.refused.push((message.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, version, witnesses } = message;
+        let Message { number, stream, id, time, arrival, now, version, witnesses } = message;
         let (time, clock) = state.stamped(time, arrival);
         latest = latest.max(Some(clock));
         let Witnesses { tuples, unsearched } = witnesses;
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
-        outcome.add(hear_all(population, state, number, &arrived, unsearched, wanted));
+        outcome.add(hear_all(population, state, number, &arrived, now, unsearched, wanted));
     }
     if let Some(latest) = latest {
         state.advance(latest);
@@ -192,6 +194,7 @@ pub(super) fn hear_all(
     state: &mut State,
     number: u32,
     arrived: &Arrived<'_>,
+    now: i64,
     unsearched: Vec<DefinitionId>,
     wanted: Wanted,
 ) -> Outcome {
@@ -207,7 +210,7 @@ pub(super) fn hear_all(
             number,
             counts_only: wanted.counts_only,
             budget: &mut budget,
-            results: Results::default(),
+            results: Results::at(now),
             shared: HashMap::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),

@@ -68,13 +68,19 @@ const COPIED_BYTES: usize = 8;
 pub(super) const READ_BYTES: usize = 2;
 
 /// Makes the XML of notifications, one after the other.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Results {
+    now: i64,
     /// The texts that constructors looked at last, and the document that they are.
     read: Option<(Vec<Arc<str>>, Document)>,
 }
 
 impl Results {
+    /// Results in which `current-dateTime()` is `now`.
+    pub fn at(now: i64) -> Results {
+        Results { now, read: None }
+    }
+
     /// The XML of a notification; None if it is more than there is left for `payer`.
     ///
     /// # Errors
@@ -139,9 +145,10 @@ impl Results {
             source.push_str("<r>");
             texts().for_each(|text| source.push_str(text));
             source.push_str("</r>");
-            let document = parse_str(&source, &own_limits()).map_err(|error| {
+            let mut document = parse_str(&source, &own_limits()).map_err(|error| {
                 TransformError::dynamic("SDXJ0001", format!("what is kept of a document can not be read: {error}"))
             })?;
+            document.set_now(self.now);
             self.read = Some((texts().cloned().collect(), document));
         }
         Ok(self.read.as_ref().map(|(_, document)| document))

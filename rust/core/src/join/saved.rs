@@ -124,6 +124,7 @@ pub fn message<'b>(
         id,
         time,
         arrival,
+        now: if arrival == i64::MAX { time } else { arrival },
         version: population.version(),
         witnesses: decode_witnesses(population, witnesses)?,
     })

@@ -168,9 +168,9 @@ impl Session {
                     continue;
                 }
             };
-            let (DocumentInput::Bytes(_, stream) | DocumentInput::Text(_, stream)) = given.input;
+            let DocumentInput { stream, now, .. } = given.input;
             let version = population.version();
-            taken.messages.push(Message { number, stream, id, time, arrival, version, witnesses });
+            taken.messages.push(Message { number, stream, id, time, arrival, now, version, witnesses });
         }
         taken
     }

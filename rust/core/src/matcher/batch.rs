@@ -3,13 +3,24 @@
 use crate::document::{Document, DocumentError, Limits, Parser};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+/// The XML of a document.
+#[derive(Clone, Copy, Debug)]
+pub enum Content<'a> {
+    /// Bytes in whatever encoding they declare.
+    Bytes(&'a [u8]),
+    /// Text that is decoded already; its encoding declaration is not looked at.
+    Text(&'a str),
+}
+
 /// One document to match.
 #[derive(Clone, Copy, Debug)]
-pub enum DocumentInput<'a> {
-    /// Bytes in whatever encoding they declare.
-    Bytes(&'a [u8], Option<&'a str>),
-    /// Text that is decoded already; its encoding declaration is not looked at.
-    Text(&'a str, Option<&'a str>),
+pub struct DocumentInput<'a> {
+    /// Its XML.
+    pub content: Content<'a>,
+    /// Its stream.
+    pub stream: Option<&'a str>,
+    /// See [`Document::now`].
+    pub now: i64,
 }
 
 /// Documents taken at once by a thread, so that threads seldom meet.
@@ -36,12 +47,13 @@ pub fn process_documents<W, T: Send>(
                 break;
             }
             for (number, input) in documents.iter().enumerate().skip(start).take(CHUNK) {
-                let (parsed, stream) = match *input {
-                    DocumentInput::Bytes(bytes, stream) => (parser.parse(bytes), stream),
-                    DocumentInput::Text(text, stream) => (parser.parse_str(text), stream),
+                let parsed = match input.content {
+                    Content::Bytes(bytes) => parser.parse(bytes),
+                    Content::Text(text) => parser.parse_str(text),
                 };
-                let outcome = parsed.map(|document| {
-                    let outcome = process(&mut own, &document, stream);
+                let outcome = parsed.map(|mut document| {
+                    document.set_now(input.now);
+                    let outcome = process(&mut own, &document, input.stream);
                     parser.recycle(document);
                     outcome
                 });

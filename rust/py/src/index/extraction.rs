@@ -29,7 +29,7 @@ fn describe(id: &str, document: &Document, node: NodeRef) -> FirstNode {
 impl Index {
     /// The first node of each filter that selects one, sorted by id. Every filter is evaluated, once.
     pub(super) fn extract(&self, payload: &Payload) -> Result<Vec<FirstNode>, Failed> {
-        let document = self.parsers.parse(payload)?;
+        let document = self.parsers.parse(payload, None)?;
         let mut cost = Budget::new(self.cost_limit(), 0);
         let mut found = Vec::new();
         for part in &self.subscriptions.view().filters.segments {

@@ -69,9 +69,10 @@ impl Index {
         view: &View,
         payload: &Payload,
         stream: Option<&str>,
+        arrival: Option<i64>,
         matcher: Option<Matcher>,
     ) -> Result<Answers, Failed> {
-        let document = self.parsers.parse(payload)?;
+        let document = self.parsers.parse(payload, arrival)?;
         let matches = matcher.map(|matcher| self.match_one(&view.filters, &document, stream, matcher)).transpose()?;
         let mut answers = self.transform_one(&view.transformations, &document, stream)?;
         for (segment, number) in matches.iter().flat_map(Matches::iter) {
@@ -260,8 +261,7 @@ impl Index {
             let mut stream = None;
             let outcome: Option<Result<Found, _>> = match row {
                 Row::Present(input) => {
-                    let (DocumentInput::Bytes(_, own) | DocumentInput::Text(_, own)) = *input;
-                    stream = own;
+                    stream = input.stream;
                     outcomes.next()
                 }
                 other => {

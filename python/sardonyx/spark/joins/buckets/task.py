@@ -106,7 +106,7 @@ class BucketTask:
             for kind, said in ((UNIQUE, chunk["unique"]), (REPEATED, chunk["repeated"])):
                 if said["notifications"].num_rows or said["errors"].num_rows:
                     has_repeated |= kind == REPEATED
-                    rows = joined_rows(index, chunk["document_ids"], said, self.ids)
+                    rows = joined_rows(index, chunk["document_ids"], said, self.ids, self.witnesses.arrival_us)
                     yield from ((label, kind, content) for content in _pack(rows))
         summary = bucket.finish()
         report = {name: summary[name] for name in ("units", "hot_keys")} | {"has_repeated": has_repeated}

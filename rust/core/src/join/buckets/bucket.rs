@@ -168,7 +168,8 @@ impl Bucket {
             self.summary.tuples += witnesses.tuples.len() as u64;
             let (stream, version) = (stream.map(Arc::from), self.plan.version);
             let arrived = Arrived { stream, id, time, version, tuples: witnesses.tuples };
-            outcome = hear_all(population, &mut self.state, number, &arrived, witnesses.unsearched, self.wanted);
+            let (now, unsearched) = (self.arrival, witnesses.unsearched);
+            outcome = hear_all(population, &mut self.state, number, &arrived, now, unsearched, self.wanted);
             let members = &self.plan.group(self.is_serial).members;
             outcome.failures.retain(|failure| members.contains_key(&failure.subscription_id));
         }

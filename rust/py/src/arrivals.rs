@@ -1,0 +1,66 @@
+//! When documents arrived: what `current-dateTime()` is for them, in microseconds since 1970.
+
+use crate::arrow::{Chunks, Row};
+use arrow_array::cast::AsArray;
+use arrow_array::types::Int64Type;
+use pyo3::exceptions::{PyTypeError, PyValueError};
+use pyo3::prelude::*;
+use pyo3::types::PyInt;
+use sardonyx_core::join::time::MOMENTS;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The time of this machine.
+pub(crate) fn clock() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as i64)
+}
+
+/// An arrival that was given, or else the clock. One beyond the years 1 to 9999 counts as the nearest within them.
+pub(crate) fn or_clock(arrival: Option<i64>) -> i64 {
+    arrival.map_or_else(clock, |given| given.clamp(*MOMENTS.start(), *MOMENTS.end()))
+}
+
+/// The arrivals of a batch, as Python gives them.
+pub(crate) enum Arrivals {
+    /// One for all documents.
+    All(i64),
+    /// An int64 column.
+    Each(Chunks),
+}
+
+impl<'py> FromPyObject<'_, 'py> for Arrivals {
+    type Error = PyErr;
+
+    fn extract(given: Borrowed<'_, 'py, PyAny>) -> PyResult<Arrivals> {
+        if given.is_instance_of::<PyInt>() {
+            given.extract().map(Arrivals::All)
+        } else {
+            given.extract().map(Arrivals::Each)
+        }
+    }
+}
+
+/// Gives each document its arrival. The clock is read once, for those that have none.
+pub(crate) fn assign(arrivals: Option<&Arrivals>, rows: &mut [Row<'_>]) -> PyResult<()> {
+    let (mut each, mut common) = (Vec::new(), None);
+    match arrivals {
+        None => {}
+        Some(Arrivals::All(all)) => common = Some(*all),
+        Some(Arrivals::Each(Chunks(chunks))) => {
+            for chunk in chunks {
+                let kind = chunk.data_type();
+                let wrong = || PyTypeError::new_err(format!("arrivals must be int64 microseconds, not {kind}"));
+                each.extend(chunk.as_primitive_opt::<Int64Type>().ok_or_else(wrong)?);
+            }
+            if each.len() != rows.len() {
+                return Err(PyValueError::new_err(format!("{} payloads and {} arrivals", rows.len(), each.len())));
+            }
+        }
+    }
+    let common = or_clock(common);
+    for (number, row) in rows.iter_mut().enumerate() {
+        if let Row::Present(input) = row {
+            input.now = each.get(number).copied().flatten().map_or(common, |own| or_clock(Some(own)));
+        }
+    }
+    Ok(())
+}
