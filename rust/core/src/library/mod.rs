@@ -11,11 +11,16 @@ mod failure;
 mod fragment;
 mod function;
 mod functions;
+pub mod key;
 mod moment;
 pub mod number;
+pub mod regex;
+#[cfg(test)]
+mod tests;
 pub mod text;
 mod types;
 mod value;
+mod words;
 
 pub use arithmetic::{ArithmeticOp, arithmetic, negate, unary_plus};
 pub use cast::{cast, parse_boolean};
@@ -28,3 +33,4 @@ pub use moment::Moment;
 pub use number::{parse_double, parse_integer};
 pub use types::{AtomicType, ItemType, Occurrence, SequenceType, is_instance};
 pub use value::{Atomic, Environment, Item, Sequence, Text, atomize, effective_boolean, single};
+pub use words::UNICODE_VERSION;

@@ -1,5 +1,7 @@
 //! Operations on text that all languages share. The caller is charged for them.
 
+pub use super::words::{lost_symbols, words};
+
 use super::value::Text;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

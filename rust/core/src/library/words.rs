@@ -1,0 +1,233 @@
+//! The words of a text, as word search sees them.
+//!
+//! A word is a run of letters and digits with their combining marks; everything else, apostrophes and underscores too,
+//! separates words. In scripts that are written without spaces each letter is a word, so that a phrase is found anywhere.
+
+use unicode_normalization::UnicodeNormalization;
+use unicode_properties::{GeneralCategory as Category, GeneralCategoryGroup, UnicodeGeneralCategory};
+
+/// The versions of Unicode on which folded texts and words depend: major and minor, a byte each, of case mappings, of
+/// normalization and of general categories.
+pub const UNICODE_VERSION: u64 = {
+    let (case, normal) = (char::UNICODE_VERSION, unicode_normalization::UNICODE_VERSION);
+    let category = unicode_properties::UNICODE_VERSION;
+    u64::from_be_bytes([0, 0, case.0, case.1, normal.0, normal.1, category.0 as u8, category.1 as u8])
+};
+
+/// What a character is to a word.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Separator,
+    Letter,
+    /// A letter of a script without spaces.
+    Alone,
+    /// It belongs to the letter before it.
+    Mark,
+    /// Invisible: soft hyphens, joiners, variation selectors.
+    Ignored,
+}
+
+fn role(found: char) -> Role {
+    match found {
+        _ if found.is_ascii_alphanumeric() => Role::Letter,
+        // The apostrophe that is a letter, the space without width, and the usual quotation marks and dashes.
+        '\0'..='\x7f' | '\u{2bc}' | '\u{200b}' | '\u{2010}'..='\u{2027}' => Role::Separator,
+        '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => Role::Ignored,
+        // The voicing marks of halfwidth Katakana.
+        '\u{ff9e}' | '\u{ff9f}' => Role::Mark,
+        _ => match found.general_category() {
+            Category::UppercaseLetter | Category::LowercaseLetter | Category::TitlecaseLetter => Role::Letter,
+            Category::DecimalNumber => Role::Letter,
+            Category::OtherLetter | Category::ModifierLetter | Category::LetterNumber => {
+                if is_unspaced(found) {
+                    Role::Alone
+                } else {
+                    Role::Letter
+                }
+            }
+            Category::NonspacingMark | Category::SpacingMark | Category::EnclosingMark => Role::Mark,
+            Category::Format => Role::Ignored,
+            _ => Role::Separator,
+        },
+    }
+}
+
+/// Thai, Lao, Myanmar, Khmer, Kana and Han.
+fn is_unspaced(letter: char) -> bool {
+    matches!(
+        letter as u32,
+        0xE00..=0xEFF
+            | 0x1000..=0x109F
+            | 0x1780..=0x17FF
+            | 0x3005..=0x30FF
+            | 0x31F0..=0x9FFF
+            | 0xF900..=0xFAFF
+            | 0xFF66..=0xFF9D
+            | 0x20000..=0x3FFFF
+    )
+}
+
+/// The words of a text with one space around each, `" new york "`; empty if there is none. They are case-folded
+/// (`Straße` is `strasse`) and in Unicode normalization form KC; accents count.
+pub fn words(text: &str) -> String {
+    let bytes = text.as_bytes();
+    let mut found = Vec::with_capacity(bytes.len() + 2);
+    found.push(b' ');
+    let mut at = 0;
+    while at < bytes.len() {
+        let end = at + ascii_length(&bytes[at..]);
+        // A word that goes on outside ASCII is left to the general way.
+        let unfinished =
+            bytes[at..end].iter().rev().take_while(|byte| end < bytes.len() && byte.is_ascii_alphanumeric());
+        let end = end - unfinished.count();
+        push_ascii(&bytes[at..end], &mut found);
+        at = end + push_word(&text[end..], &mut found);
+    }
+    finished(found)
+}
+
+fn finished(mut found: Vec<u8>) -> String {
+    if found.last() != Some(&b' ') {
+        found.push(b' ');
+    }
+    if found.len() == 1 { String::new() } else { String::from_utf8(found).unwrap_or_default() }
+}
+
+/// How many bytes at the front are ASCII.
+fn ascii_length(bytes: &[u8]) -> usize {
+    const PART: usize = 32;
+    let whole = bytes.chunks_exact(PART).take_while(|part| part.is_ascii()).count() * PART;
+    whole + bytes[whole..].iter().take_while(|byte| byte.is_ascii()).count()
+}
+
+/// Appends the words of ASCII text to words that end in a space.
+fn push_ascii(bytes: &[u8], found: &mut Vec<u8>) {
+    /// Letters in lower case, digits, and a space for all else.
+    const FOLDED: [u8; 256] = {
+        let mut table = [b' '; 256];
+        let mut byte = 0_u8;
+        while byte < 128 {
+            if byte.is_ascii_alphanumeric() {
+                table[byte as usize] = byte.to_ascii_lowercase();
+            }
+            byte += 1;
+        }
+        table
+    };
+    let mut length = found.len();
+    found.resize(length + bytes.len(), b' ');
+    let room = found.as_mut_slice();
+    let mut was_in_word = false;
+    // Without branches: a second space in a row is written, and then written over.
+    for byte in bytes {
+        let folded = FOLDED[usize::from(*byte)];
+        room[length] = folded;
+        let is_in_word = folded != b' ';
+        length += usize::from(is_in_word | was_in_word);
+        was_in_word = is_in_word;
+    }
+    found.truncate(length);
+}
+
+/// Appends the word that a text begins with, and a space; gives the bytes read: those of one character if there is no word.
+fn push_word(text: &str, found: &mut Vec<u8>) -> usize {
+    let Some(first) = text.chars().next() else { return 0 };
+    let first_role = role(first);
+    if !matches!(first_role, Role::Letter | Role::Alone) {
+        return first.len_utf8();
+    }
+    let is_end = |(at, next): &(usize, char)| match role(*next) {
+        Role::Mark | Role::Ignored => false,
+        Role::Letter => first_role == Role::Alone,
+        Role::Alone | Role::Separator => *at > 0,
+    };
+    let word = &text[..text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)];
+    let start = found.len();
+    if word.is_ascii() {
+        found.extend(word.bytes().map(|byte| byte.to_ascii_lowercase()));
+    } else {
+        let normal = word.chars().filter(|letter| role(*letter) != Role::Ignored).nfkc();
+        // The lower case of a capital I with a dot would keep the dot as a mark.
+        let lower = normal.map(|letter| if letter == 'İ' { 'i' } else { letter }).flat_map(char::to_lowercase);
+        let folded = lower.flat_map(char::to_uppercase).flat_map(char::to_lowercase).nfc();
+        for letter in folded.filter(|letter| role(*letter) != Role::Separator) {
+            found.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+    }
+    if found.len() > start {
+        found.push(b' ');
+    }
+    word.len()
+}
+
+/// The symbols of a phrase that word search ignores although they may matter, as in `C++`, `C#` and `.NET`.
+pub fn lost_symbols(phrase: &str) -> Option<String> {
+    let mut lost = String::new();
+    let mut before = ' ';
+    for (at, found) in phrase.char_indices() {
+        let is_lost = match found {
+            '#' | '%' | '&' | '*' | '@' => true,
+            '.' => before.is_whitespace() && phrase[at + 1..].starts_with(char::is_alphanumeric),
+            _ => found.general_category_group() == GeneralCategoryGroup::Symbol,
+        };
+        // A few are enough for a warning.
+        if is_lost && lost.len() < 32 && !lost.contains(found) {
+            lost.push(found);
+        }
+        before = found;
+    }
+    (!lost.is_empty()).then_some(lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::library::tests::Random;
+
+    #[test]
+    fn words_are_folded_and_normalised() {
+        for (text, expected) in [
+            ("", ""),
+            (" -- ’ ", ""),
+            ("New  York!", " new york "),
+            ("Python's l’été d\u{2bc}or", " python s l été d or "),
+            ("snake_case example.com 3.14", " snake case example com 3 14 "),
+            ("STRASSE Straße STRAẞE", " strasse strasse strasse "),
+            ("CAFE\u{301} café cafe", " café café cafe "),
+            ("ΟΔΟΣ οδος", " οδοσ οδοσ "),
+            ("İstanbul ﬁn Ａ１ Java™", " istanbul fin a1 java "),
+            ("co\u{ad}op a\u{200b}b", " coop a b "),
+            ("東京でPython ｶﾞガ", " 東 京 で python ガ ガ "),
+            ("서울 हिन्दी", " 서울 हिन्दी "),
+        ] {
+            assert_eq!(words(text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn ascii_is_read_as_the_general_way_reads_it() {
+        let mut random = Random(1);
+        for _ in 0..5000 {
+            let length = random.below(80);
+            let letters = if random.below(2) == 0 { "abZ09 _'.  é" } else { "aZ0 -é\u{301}\u{ad}’東ßͺ" };
+            let text = random.text(letters, length);
+            let (mut general, mut at) = (vec![b' '], 0);
+            while at < text.len() {
+                at += push_word(&text[at..], &mut general);
+            }
+            let found = words(&text);
+            assert_eq!(found, finished(general), "{text:?}");
+            assert!(!found.contains("  "), "{text:?}");
+            assert_eq!(words(&text.nfd().collect::<String>()), found, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn symbols_that_matter_are_named() {
+        for (phrase, lost) in
+            [("C++", Some("+")), ("C# or F#", Some("#")), (".NET $5", Some(".$")), ("e-mail, it's U.S.", None)]
+        {
+            assert_eq!(lost_symbols(phrase).as_deref(), lost);
+        }
+    }
+}
