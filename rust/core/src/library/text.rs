@@ -72,6 +72,12 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
     const KEPT: u32 = u32::MAX;
     /// In the table: the character is removed.
     const REMOVED: u32 = u32::MAX - 1;
+    if from.len() <= to.len() && from.is_ascii() && to.is_ascii() {
+        let mut table: [u8; 256] = std::array::from_fn(|byte| byte as u8);
+        // Backwards, since the first of repeated characters counts.
+        from.bytes().zip(to.bytes()).rev().for_each(|(from, to)| table[usize::from(from)] = to);
+        return String::from_utf8(text.bytes().map(|byte| table[usize::from(byte)]).collect()).unwrap_or_default();
+    }
     let mut ascii = [KEPT; 128];
     let mut others: HashMap<char, u32, FixedState> = HashMap::default();
     let mut to = to.chars();
@@ -95,25 +101,46 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
     translated
 }
 
+/// How many bytes at the front are ASCII.
+pub(super) fn ascii_length(bytes: &[u8]) -> usize {
+    const PART: usize = 32;
+    let whole = bytes.chunks_exact(PART).take_while(|part| part.is_ascii()).count() * PART;
+    whole + bytes[whole..].iter().take_while(|byte| byte.is_ascii()).count()
+}
+
+/// Maps each run of ASCII characters in place, and lets `push` append what each other character becomes.
+fn map_runs(mut text: &str, map_ascii: impl Fn(&mut str), push: impl Fn(&mut String, char)) -> String {
+    let mut mapped = String::with_capacity(text.len());
+    while !text.is_empty() {
+        let (ascii, rest) = text.split_at(ascii_length(text.as_bytes()));
+        let start = mapped.len();
+        mapped.push_str(ascii);
+        map_ascii(&mut mapped[start..]);
+        let (others, rest) = rest.split_at(rest.bytes().take_while(|byte| !byte.is_ascii()).count());
+        others.chars().for_each(|letter| push(&mut mapped, letter));
+        text = rest;
+    }
+    mapped
+}
+
 /// `lower-case`
 pub fn lower_case(text: &str) -> String {
-    text.to_lowercase()
+    // Only the lower case of sigma depends on its neighbours.
+    if memchr::memchr("Σ".as_bytes()[0], text.as_bytes()).is_some() {
+        return text.to_lowercase();
+    }
+    map_runs(text, str::make_ascii_lowercase, |lower, letter| lower.extend(letter.to_lowercase()))
 }
 
 /// `upper-case`
 pub fn upper_case(text: &str) -> String {
-    text.to_uppercase()
+    map_runs(text, str::make_ascii_uppercase, |upper, letter| upper.extend(letter.to_uppercase()))
 }
 
 /// Folds case character by character: characters that the flag `i` of regular expressions treats as equal become the
 /// same one, and so do a character and its lower or upper case where that is one character.
 pub fn fold(text: &str) -> String {
-    if text.is_ascii() {
-        return text.to_ascii_lowercase();
-    }
-    let mut folded = String::with_capacity(text.len());
-    folded.extend(text.chars().map(fold_char));
-    folded
+    map_runs(text, str::make_ascii_lowercase, |folded, letter| folded.push(fold_char(letter)))
 }
 
 /// One character of [`fold`].

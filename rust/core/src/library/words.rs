@@ -3,6 +3,7 @@
 //! A word is a run of letters and digits with their combining marks; everything else, apostrophes and underscores too,
 //! separates words. In scripts that are written without spaces each letter is a word, so that a phrase is found anywhere.
 
+use super::text::ascii_length;
 use unicode_normalization::UnicodeNormalization;
 use unicode_properties::{GeneralCategory as Category, GeneralCategoryGroup, UnicodeGeneralCategory};
 
@@ -91,13 +92,6 @@ fn finished(mut found: Vec<u8>) -> String {
         found.push(b' ');
     }
     if found.len() == 1 { String::new() } else { String::from_utf8(found).unwrap_or_default() }
-}
-
-/// How many bytes at the front are ASCII.
-fn ascii_length(bytes: &[u8]) -> usize {
-    const PART: usize = 32;
-    let whole = bytes.chunks_exact(PART).take_while(|part| part.is_ascii()).count() * PART;
-    whole + bytes[whole..].iter().take_while(|byte| byte.is_ascii()).count()
 }
 
 /// Appends the words of ASCII text to words that end in a space.

@@ -7,6 +7,8 @@ use smallvec::SmallVec;
 
 /// Of a literal so many bytes are searched for.
 const MOST_BYTES: usize = 8;
+/// Literals that begin with the same so many bytes are searched for as one.
+const SHARED_BYTES: usize = 4;
 /// So many positions are tested at once.
 const BLOCK: usize = 32;
 
@@ -52,12 +54,13 @@ impl Needle {
     fn find(&self, text: &[u8], mut at: usize) -> Option<usize> {
         let is_at = |at: &usize| (0..self.length).all(|place| self.admits(place, text[at + place]));
         let (middle, last) = (self.length / 2, self.length - 1);
-        while let Some(window) = text.get(at..at + last + BLOCK) {
-            let (a, b, c) = (&window[..BLOCK], &window[middle..middle + BLOCK], &window[last..last + BLOCK]);
-            // Without branches, so that it is vectorised.
-            let hits =
-                (0..BLOCK).map(|at| self.admits(0, a[at]) & self.admits(middle, b[at]) & self.admits(last, c[at]));
-            if hits.fold(0, |any, hit| any | u8::from(hit)) != 0
+        let blocks = |place: usize| text.get(at + place..).unwrap_or_default().as_chunks::<BLOCK>().0;
+        let [x, y, z] = [0, middle, last].map(|place| (self.varying[place], self.bytes[place]));
+        for ((a, b), c) in blocks(0).iter().zip(blocks(middle)).zip(blocks(last)) {
+            // Zero where all three bytes are admitted; without branches, so that it is vectorised.
+            let differences: [u8; BLOCK] =
+                std::array::from_fn(|at| ((a[at] | x.0) ^ x.1) | ((b[at] | y.0) ^ y.1) | ((c[at] | z.0) ^ z.1));
+            if differences.iter().fold(false, |any, difference| any | (*difference == 0))
                 && let Some(found) = (at..at + BLOCK).find(is_at)
             {
                 return Some(found);
@@ -85,7 +88,16 @@ pub(super) struct Scan<'s> {
 }
 
 impl Prefilter {
-    pub fn new(required: Required) -> Prefilter {
+    pub fn new(mut required: Required) -> Prefilter {
+        // The literals are sorted: of those that begin alike, the first is cut to what they share.
+        required.literals.dedup_by(|later, earlier| {
+            let shared =
+                earlier.chars().zip(later.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum();
+            if shared >= SHARED_BYTES {
+                earlier.truncate(shared);
+            }
+            shared >= SHARED_BYTES
+        });
         let mut missed = Vec::new();
         let needles = required.literals.iter().map(|literal| Needle::new(literal, &mut missed)).collect();
         Prefilter { needles, missed: missed.into(), before: required.before }

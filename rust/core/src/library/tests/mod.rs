@@ -1,5 +1,10 @@
 //! Seeded tests of the contracts that the index relies on, and of functions at their edges.
 
+mod calls;
+mod folding;
+mod keys;
+mod patterns;
+
 /// SplitMix64.
 pub(super) struct Random(pub u64);
 
