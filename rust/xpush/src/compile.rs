@@ -127,7 +127,7 @@ impl Compiler<'_, '_> {
             Expr::StringConstant(slot) => self.truth(|this| this.text_of(slot).is_some_and(|text| !text.is_empty())),
             Expr::NumberConstant(slot) => self.truth(|this| this.value_of(slot).as_number() != 0.0),
             Expr::Call(function, arguments) => self.call(function, arguments, at, over),
-            Expr::Arithmetic(..) | Expr::Negate(_) | Expr::Filter(..) => self.unknown(over),
+            _ => self.unknown(over),
         }
     }
 

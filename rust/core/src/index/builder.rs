@@ -12,7 +12,7 @@ use crate::pattern::{all_own_slots, constant_class, depends_on_constants};
 use crate::population::CapacityError;
 use crate::predicates::{RowRun, StringPool};
 use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
-use crate::xpath::semantics::has_positional_predicate;
+use crate::xpath::semantics::is_plain;
 use crate::xpath::symbols::{Symbol, SymbolTable, Symbols};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -95,9 +95,6 @@ fn hash_of(row: u32, values: &[Value], rows: &[BuildRow], signatures: &[BuildSig
     let slots = signatures[found.signature as usize].slots;
     hasher.hash_one((found.signature, &values[found.values as usize..(found.values + slots) as usize]))
 }
-
-/// Larger expressions go straight to the exact evaluator, which does not recurse over steps.
-const MAX_PLAIN_CELLS: usize = 512;
 
 impl SegmentBuilder {
     /// The table in which the expressions' name tests are numbered.
@@ -256,7 +253,7 @@ impl SegmentBuilder {
         }
         let root = numbers[query.root as usize];
         self.numbers = numbers;
-        let plain = query.cells.len() <= MAX_PLAIN_CELLS && !has_positional_predicate(*query);
+        let plain = is_plain(*query);
         Form { root, plain, sensitive: depends_on_constants(query), own_slots: all_own_slots(query) }
     }
 

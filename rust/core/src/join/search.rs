@@ -101,7 +101,7 @@ pub(super) struct Search<'s, 'd> {
     left: u64,
 }
 
-impl<'d> Search<'_, 'd> {
+impl<'s, 'd> Search<'s, 'd> {
     /// How many definitions there are to look for.
     pub(super) fn len(&self) -> usize {
         self.wanted.len()
@@ -166,7 +166,7 @@ impl<'d> Search<'_, 'd> {
         Some(found)
     }
 
-    fn nodes(&mut self, path: u32, constants: &[ConstantRef<'_>], from: NodeRef) -> Option<Vec<NodeRef>> {
+    fn nodes(&mut self, path: u32, constants: &[ConstantRef<'s>], from: NodeRef) -> Option<Vec<NodeRef>> {
         self.charge(PATH)?;
         let shares = self.wanted.len() > 1;
         if shares && let Some(known) = self.remembered.get(&(path, from)) {

@@ -45,7 +45,7 @@ impl<'a> Answers<'a> {
     /// [`resolve`](super::resolve).
     pub fn add(&mut self, segment: usize, symbols: &DocumentSymbols, found: impl Iterator<Item = Found>) {
         let view = self.snapshot.segments[segment].segment.view();
-        let verifier = Verifier::new(self.document, symbols);
+        let mut verifier = Verifier::new(self.document, symbols);
         let (mut constants, mut satisfied) = (Vec::new(), Vec::new());
         for found in found {
             let row = match found {

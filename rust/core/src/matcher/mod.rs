@@ -13,7 +13,6 @@ mod hit_nodes;
 mod inverted;
 mod joins;
 mod leads;
-mod lists;
 pub mod naive;
 mod postings;
 mod postponed;

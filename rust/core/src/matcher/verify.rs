@@ -4,7 +4,6 @@
 //! That visits few nodes, but without memory it can visit the same ones again and again; so it may visit so many only,
 //! and when these are used up, or where it meets something it does not know, the exact evaluator decides.
 
-use super::lists::ElementLists;
 use crate::budget::Budget;
 use crate::document::{Document, NodeId};
 use crate::xpath::ast::{
@@ -14,7 +13,7 @@ use crate::xpath::axes::{Spent, Visits, passes, walk};
 use crate::xpath::evaluate::number::to_number;
 use crate::xpath::evaluate::{EvaluateError, Evaluator, compare_numbers};
 use crate::xpath::symbols::DocumentSymbols;
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 
 /// Nodes that the depth-first attempt may visit per row.
 const VISITS: u64 = 4096;
@@ -32,17 +31,15 @@ impl From<Spent> for GiveUp {
 
 /// Verifies rows against one document.
 pub(super) struct Verifier<'d> {
-    document: &'d Document,
-    symbols: &'d DocumentSymbols,
-    /// Made when the first step needs it.
-    lists: OnceCell<ElementLists>,
+    /// One for all rows, which thereby share subexpressions.
+    pub(super) evaluator: Evaluator<'d>,
 }
 
 /// The depth-first attempt at one row.
-struct Attempt<'a, 'q, 'c> {
-    verifier: &'a Verifier<'a>,
-    query: Query<'q>,
-    constants: &'a [ConstantRef<'c>],
+struct Attempt<'a, 'd> {
+    evaluator: &'a Evaluator<'d>,
+    query: Query<'d>,
+    constants: &'a [ConstantRef<'d>],
     visits: Visits,
     /// Bytes of text that it may still read.
     text: Cell<u64>,
@@ -61,7 +58,7 @@ enum Goal<'g, 'a> {
 
 impl<'d> Verifier<'d> {
     pub(super) fn new(document: &'d Document, symbols: &'d DocumentSymbols) -> Self {
-        Verifier { document, symbols, lists: OnceCell::new() }
+        Verifier { evaluator: Evaluator::new(document, symbols, 0) }
     }
 
     /// Whether the document satisfies the expression; charges the budget.
@@ -69,10 +66,10 @@ impl<'d> Verifier<'d> {
     /// # Errors
     /// If that costs more than one evaluation may at the moment.
     pub(super) fn verify(
-        &self,
-        query: Query<'_>,
+        &mut self,
+        query: Query<'d>,
         plain: bool,
-        constants: &[ConstantRef<'_>],
+        constants: &[ConstantRef<'d>],
         budget: &mut Budget,
     ) -> Result<bool, EvaluateError> {
         if budget.allowance() == 0 {
@@ -81,24 +78,21 @@ impl<'d> Verifier<'d> {
         if plain {
             let text = budget.allowance().saturating_mul(BYTES_OF_A_UNIT);
             let (visits, left) = (Visits::new(VISITS), Cell::new(text));
-            let attempt = Attempt { verifier: self, query, constants, visits, text: left };
+            let attempt = Attempt { evaluator: &self.evaluator, query, constants, visits, text: left };
             let outcome = attempt.boolean(query.root, 0);
             budget.charge(VISITS - attempt.visits.left() + (text - attempt.text.get()) / BYTES_OF_A_UNIT);
             if let Ok(held) = outcome {
                 return Ok(held);
             }
         }
-        let mut cells = Vec::new();
-        let root = query.extract(&mut cells);
-        let query = Query { cells: &cells, root };
-        let mut evaluator = Evaluator::new(self.document, self.symbols, budget.allowance());
-        let outcome = evaluator.boolean(query, constants);
-        budget.charge(evaluator.cost());
+        self.evaluator.allow(budget.allowance());
+        let outcome = self.evaluator.boolean(query, constants);
+        budget.charge(self.evaluator.cost());
         outcome
     }
 }
 
-impl<'a> Attempt<'a, '_, '_> {
+impl<'a> Attempt<'a, '_> {
     fn boolean(&self, expr: ExprId, node: NodeId) -> Result<bool, GiveUp> {
         match self.query.expr(expr) {
             Expr::And(a, b) => Ok(self.boolean(a, node)? && self.boolean(b, node)?),
@@ -179,12 +173,11 @@ impl<'a> Attempt<'a, '_, '_> {
             }
             self.steps(step.next, node, goal)
         };
-        let Verifier { document, symbols, lists } = self.verifier;
+        let (document, symbols) = (self.evaluator.document(), self.evaluator.symbols());
         match (step.axis, step.test) {
             (Axis::Namespace, _) => Err(GiveUp),
             (Axis::Descendant, NodeTest::Name(symbol)) if symbols.is_expanded_only(symbol) => {
-                let lists = lists.get_or_init(|| ElementLists::new(document, symbols));
-                for found in lists.within(symbol, node + 1, document.node(node).last) {
+                for found in self.evaluator.lists().within(symbol, node + 1, document.node(node).last) {
                     self.visits.take()?;
                     if goes_on(*found)? {
                         return Ok(true);
@@ -203,7 +196,7 @@ impl<'a> Attempt<'a, '_, '_> {
         if matches!(goal, Goal::Exists) {
             return Ok(true);
         }
-        let value = self.verifier.document.string_value(node);
+        let value = self.evaluator.document().string_value(node);
         self.text.set(self.text.get().checked_sub(value.len() as u64).ok_or(GiveUp)?);
         Ok(match goal {
             Goal::Exists => true,

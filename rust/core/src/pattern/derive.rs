@@ -151,9 +151,7 @@ impl Deriver<'_, '_> {
             Expr::Compare(op, a, b) => self.compare(op, a, b, at),
             Expr::Union(..) | Expr::Path(..) | Expr::Filter(..) => self.nodes(expr, at, AtomTest::Exists).0,
             Expr::Call(function, arguments) => self.call(function, arguments, at),
-            Expr::StringConstant(_) | Expr::NumberConstant(_) | Expr::Arithmetic(..) | Expr::Negate(_) => {
-                Parts::empty(false)
-            }
+            _ => Parts::empty(false),
         }
     }
 

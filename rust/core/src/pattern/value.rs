@@ -139,6 +139,7 @@ impl Scan<'_> {
                 self.expr(primary)?;
                 self.list(predicates)
             }
+            _ => None,
         }
     }
 

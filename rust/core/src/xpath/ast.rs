@@ -4,9 +4,22 @@
 //! `constant number k`, so that expressions that differ only in constants have equal cells and share one *signature*.
 //! Cells are plain data: an index stores them in a file and evaluates them in place from a memory map. Children always
 //! come before their parents; nothing here recurses on drop.
+//!
+//! XPath 1.0, XPath 3.1 and XQuery share the cells. Those of 1.0 keep its conversions; where 3.1 means something else,
+//! it has a cell of its own. An expression cell also holds its [`Facts`], which follow from those of its children.
 
+mod builder;
+mod facts;
+
+pub use crate::library::Function;
+pub use builder::QueryBuilder;
+pub use facts::{Facts, Type};
+
+use crate::library::key::KeyKind;
+use crate::library::{self, AtomicType, SequenceType};
 use bytemuck::{Pod, Zeroable};
 use smallvec::SmallVec;
+use std::collections::BinaryHeap;
 use std::hash::{Hash, Hasher};
 
 /// Number of an expression cell.
@@ -48,7 +61,7 @@ impl Cell {
 
     /// The cell with the slot of its constant (if it is one) replaced.
     pub fn map_slot(mut self, map: impl FnOnce(u32) -> u32) -> Cell {
-        if matches!(self.tag, TAG_STRING | TAG_NUMBER) {
+        if matches!(self.tag, TAG_STRING | TAG_NUMBER | TAG_LITERAL) {
             self.x = map(self.x);
         }
         self
@@ -62,8 +75,14 @@ impl Cell {
             }
         };
         match self.tag {
-            TAG_STRING | TAG_NUMBER => {}
-            TAG_NEGATE | TAG_CALL => map(&mut self.x),
+            TAG_STRING | TAG_NUMBER | TAG_LITERAL | TAG_CONTEXT_ITEM | TAG_VARIABLE | TAG_HOST => {}
+            TAG_NEGATE | TAG_CALL | TAG_SEQUENCE | TAG_MINUS | TAG_CAST | TAG_CASTABLE | TAG_INSTANCE_OF
+            | TAG_TREAT | TAG_APPLY | TAG_FAILS | TAG_KEY => map(&mut self.x),
+            TAG_IF => {
+                map(&mut self.x);
+                map(&mut self.y);
+                map(&mut self.z);
+            }
             TAG_STEP => {
                 map(&mut self.y);
                 map(&mut self.z);
@@ -80,6 +99,54 @@ impl Cell {
             }
         }
         self
+    }
+
+    /// The slot of its constant, if it is one.
+    #[inline]
+    pub fn slot(self) -> Option<u32> {
+        matches!(self.tag, TAG_STRING | TAG_NUMBER | TAG_LITERAL).then_some(self.x)
+    }
+
+    /// Whether it or a cell below it may be a constant.
+    #[inline]
+    pub(super) fn may_have_constants(self) -> bool {
+        matches!(self.tag, TAG_STEP | TAG_LIST) || Facts::of(self).has_constants()
+    }
+
+    /// Whether it is an expression without operands that reads nothing of the document.
+    #[inline]
+    pub(super) fn is_leaf(self) -> bool {
+        self.slot().is_some() || (self.x == NONE && matches!(self.tag, TAG_CALL | TAG_SEQUENCE | TAG_PATH))
+    }
+
+    #[inline]
+    pub(super) fn is_host(self) -> bool {
+        self.tag == TAG_HOST
+    }
+
+    /// Axis and node test of a step, as one word with the two highest bits set.
+    #[inline]
+    pub(super) fn node_test(self) -> u64 {
+        3 << 62 | u64::from(self.extra) << 40 | u64::from(self.detail) << 32 | u64::from(self.x)
+    }
+
+    /// Everything that it says apart from its references and its slot, as one word with the highest bit set.
+    #[inline]
+    pub(super) fn operator(self) -> u64 {
+        let mut present = 0;
+        let bare = self.map_slot(|_| 0).map_references(|_| {
+            present += 1;
+            0
+        });
+        let (test, next) = if self.tag == TAG_STEP { (self.extra, self.z == NONE) } else { (0, false) };
+        let own = [bare.x, bare.y, bare.z].into_iter().filter(|field| *field != NONE).fold(0, |all, field| all | field);
+        1 << 63
+            | present << 56
+            | u64::from(next) << 55
+            | u64::from(test) << 48
+            | u64::from(self.detail) << 40
+            | u64::from(self.tag) << 32
+            | u64::from(own)
     }
 }
 
@@ -182,66 +249,28 @@ numbered! {
 }
 
 numbered! {
-    /// The core function library (§4).
-    Function {
-        /// `last()`
-        Last,
-        /// `position()`
-        Position,
-        /// `count(node-set)`
-        Count,
-        /// `id(object)`
-        Id,
-        /// `local-name(node-set?)`
-        LocalName,
-        /// `namespace-uri(node-set?)`
-        NamespaceUri,
-        /// `name(node-set?)`
-        Name,
-        /// `string(object?)`
-        String,
-        /// `concat(string, string, string*)`
-        Concat,
-        /// `starts-with(string, string)`
-        StartsWith,
-        /// `contains(string, string)`
-        Contains,
-        /// `substring-before(string, string)`
-        SubstringBefore,
-        /// `substring-after(string, string)`
-        SubstringAfter,
-        /// `substring(string, number, number?)`
-        Substring,
-        /// `string-length(string?)`
-        StringLength,
-        /// `normalize-space(string?)`
-        NormalizeSpace,
-        /// `translate(string, string, string)`
-        Translate,
-        /// `boolean(object)`
-        Boolean,
-        /// `not(boolean)`
-        Not,
-        /// `true()`
-        True,
-        /// `false()`
-        False,
-        /// `lang(string)`
-        Lang,
-        /// `number(object?)`
-        Number,
-        /// `sum(node-set)`
-        Sum,
-        /// `floor(number)`
-        Floor,
-        /// `ceiling(number)`
-        Ceiling,
-        /// `round(number)`
-        Round,
-        /// `lower-case(string)`, of XQuery: filters made of transformations call it.
-        LowerCase,
-        /// `upper-case(string)`, of XQuery, too.
-        UpperCase,
+    /// The type of a numeric literal of XPath 3.1.
+    NumberType {
+        /// `xs:integer`
+        Integer,
+        /// `xs:decimal`
+        Decimal,
+        /// `xs:double`
+        Double,
+    }
+}
+
+numbered! {
+    /// What binds a variable.
+    Binder {
+        /// `for $v in value return body`
+        For,
+        /// `let $v := value return body`; that the value fails matters only where the variable is used.
+        Let,
+        /// `some $v in value satisfies body`
+        Some,
+        /// `every $v in value satisfies body`
+        Every,
     }
 }
 
@@ -250,9 +279,9 @@ numbered! {
 pub enum PathStart {
     /// `/…`: the document node.
     Root,
-    /// The context node.
+    /// The context node. Where the context item may be something else, paths start from [`Expr::ContextItem`].
     Context,
-    /// The node-set of an expression: `(…)[…]/…`.
+    /// The nodes of an expression of any type: `(…)[…]/…`.
     Expr(ExprId),
 }
 
@@ -291,28 +320,80 @@ pub struct Step {
 /// An expression cell, decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Expr {
-    /// `a or b`
+    /// `a or b`, of effective boolean values: a true operand decides, whether the other one fails or not.
     Or(ExprId, ExprId),
-    /// `a and b`
+    /// `a and b`, likewise with a false operand.
     And(ExprId, ExprId),
-    /// `a = b` and the like
+    /// `a = b` and the like, of XPath 1.0
     Compare(CompareOp, ExprId, ExprId),
-    /// `a + b` and the like
+    /// `a + b` and the like, of XPath 1.0
     Arithmetic(ArithmeticOp, ExprId, ExprId),
-    /// `-a`
+    /// `-a`, of XPath 1.0
     Negate(ExprId),
-    /// `a | b`
+    /// `a | b`; operands of any type, which fail unless they are nodes.
     Union(ExprId, ExprId),
     /// A string literal: the slot of its value among the constants.
     StringConstant(u32),
-    /// A number literal: the slot of its value among the constants.
+    /// A number literal of XPath 1.0: the slot of its value among the constants.
     NumberConstant(u32),
-    /// A function call with its argument list.
+    /// A function call with the conversions of XPath 1.0, and its argument list. `not`, `boolean`, `true` and `false`
+    /// are such calls in every language.
     Call(Function, ListId),
     /// A location path; no first step means `/` alone (start [`PathStart::Root`]).
     Path(PathStart, StepId),
-    /// `primary[predicate]…`
+    /// `primary[predicate]…`, of any type.
     Filter(ExprId, ListId),
+    /// A numeric literal of XPath 3.1: the slot of its text, a string constant such as `-5`, `5.10` or `1e3`.
+    Literal(NumberType, u32),
+    /// `(a, b, c)`; [`NONE`] is `()`.
+    Sequence(ListId),
+    /// `.` where it may be no node of the document.
+    ContextItem,
+    /// A variable. One that is bound inside of another's scope has the greater slot.
+    Variable(u32),
+    /// A binder, the slot of its variable, the value and the body.
+    Bind(Binder, u32, ExprId, ExprId),
+    /// `if (a) then b else c`
+    If(ExprId, ExprId, ExprId),
+    /// `a = b` and the like, of XPath 3.1
+    General(CompareOp, ExprId, ExprId),
+    /// `a eq b` and the like
+    Value(CompareOp, ExprId, ExprId),
+    /// `a is b` (equal), `a << b` (less), `a >> b` (greater)
+    Order(CompareOp, ExprId, ExprId),
+    /// `a + b` and the like, of XPath 3.1
+    Calculate(library::ArithmeticOp, ExprId, ExprId),
+    /// `-a`, of XPath 3.1
+    Minus(ExprId),
+    /// `a to b`
+    Range(ExprId, ExprId),
+    /// `a intersect b`
+    Intersect(ExprId, ExprId),
+    /// `a except b`
+    Except(ExprId, ExprId),
+    /// `a/b`, where `b` is no axis step. `a` may have constructed nodes; `b` reads the item as [`Expr::ContextItem`] then.
+    Each(ExprId, ExprId),
+    /// `a ! b`
+    Map(ExprId, ExprId),
+    /// `a cast as T`, or with true `T?`, which is also `T(a)`.
+    Cast(AtomicType, bool, ExprId),
+    /// `a castable as T`, or with true `T?`
+    Castable(AtomicType, bool, ExprId),
+    /// `a instance of T`
+    InstanceOf(SequenceType, ExprId),
+    /// `a treat as T`
+    Treat(SequenceType, ExprId),
+    /// A function call by the rules of XPath 3.1. Only `position`, `last` and `lang` read the focus: for the others, an
+    /// argument that defaults to the context item is written out.
+    Apply(Function, ListId),
+    /// Whether evaluating an expression strictly raises a dynamic error; for the filters of transformations.
+    Fails(ExprId),
+    /// What the [`Host`](super::evaluate::Host) evaluates, by its number there: constructors and tuple streams.
+    Host(u32),
+    /// Of normal forms: a hint for the index that is true wherever the expression is, and the expression.
+    Hinted(ExprId, ExprId),
+    /// Of normal forms: the [order key](library::key) of at most one item in a general (true) or value comparison.
+    Key(KeyKind, bool, ExprId),
 }
 
 /// A constant of an expression.
@@ -365,6 +446,31 @@ const TAG_PATH: u8 = 9;
 const TAG_FILTER: u8 = 10;
 const TAG_STEP: u8 = 11;
 const TAG_LIST: u8 = 12;
+const TAG_LITERAL: u8 = 13;
+const TAG_SEQUENCE: u8 = 14;
+const TAG_CONTEXT_ITEM: u8 = 15;
+const TAG_VARIABLE: u8 = 16;
+const TAG_BIND: u8 = 17;
+const TAG_IF: u8 = 18;
+const TAG_GENERAL: u8 = 19;
+const TAG_VALUE: u8 = 20;
+const TAG_ORDER: u8 = 21;
+const TAG_CALCULATE: u8 = 22;
+const TAG_MINUS: u8 = 23;
+const TAG_RANGE: u8 = 24;
+const TAG_INTERSECT: u8 = 25;
+const TAG_EXCEPT: u8 = 26;
+const TAG_EACH: u8 = 27;
+const TAG_MAP: u8 = 28;
+const TAG_CAST: u8 = 29;
+const TAG_CASTABLE: u8 = 30;
+const TAG_INSTANCE_OF: u8 = 31;
+const TAG_TREAT: u8 = 32;
+const TAG_APPLY: u8 = 33;
+const TAG_FAILS: u8 = 34;
+const TAG_HOST: u8 = 35;
+const TAG_HINTED: u8 = 36;
+const TAG_KEY: u8 = 37;
 
 const TEST_NODE: u16 = 0;
 const TEST_ANY: u16 = 1;
@@ -409,8 +515,44 @@ impl<'a> Query<'a> {
                 cell.x,
             ),
             TAG_FILTER => Expr::Filter(cell.x, cell.y),
+            TAG_LITERAL => Expr::Literal(NumberType::from_u8(cell.detail), cell.x),
+            TAG_SEQUENCE => Expr::Sequence(cell.x),
+            TAG_CONTEXT_ITEM => Expr::ContextItem,
+            TAG_VARIABLE => Expr::Variable(cell.x),
+            TAG_BIND => Expr::Bind(Binder::from_u8(cell.detail), cell.z, cell.x, cell.y),
+            TAG_IF => Expr::If(cell.x, cell.y, cell.z),
+            TAG_GENERAL => Expr::General(CompareOp::from_u8(cell.detail), cell.x, cell.y),
+            TAG_VALUE => Expr::Value(CompareOp::from_u8(cell.detail), cell.x, cell.y),
+            TAG_ORDER => Expr::Order(CompareOp::from_u8(cell.detail), cell.x, cell.y),
+            TAG_CALCULATE => Expr::Calculate(library::ArithmeticOp::from_u8(cell.detail), cell.x, cell.y),
+            TAG_MINUS => Expr::Minus(cell.x),
+            TAG_RANGE => Expr::Range(cell.x, cell.y),
+            TAG_INTERSECT => Expr::Intersect(cell.x, cell.y),
+            TAG_EXCEPT => Expr::Except(cell.x, cell.y),
+            TAG_EACH => Expr::Each(cell.x, cell.y),
+            TAG_MAP => Expr::Map(cell.x, cell.y),
+            TAG_CAST => Expr::Cast(AtomicType::from_u8(cell.detail), cell.y == 1, cell.x),
+            TAG_CASTABLE => Expr::Castable(AtomicType::from_u8(cell.detail), cell.y == 1, cell.x),
+            TAG_INSTANCE_OF => Expr::InstanceOf(SequenceType::from_u8(cell.detail), cell.x),
+            TAG_TREAT => Expr::Treat(SequenceType::from_u8(cell.detail), cell.x),
+            TAG_APPLY => Expr::Apply(Function::from_u8(cell.detail), cell.x),
+            TAG_FAILS => Expr::Fails(cell.x),
+            TAG_HOST => Expr::Host(cell.x),
+            TAG_HINTED => Expr::Hinted(cell.x, cell.y),
+            TAG_KEY => Expr::Key(KeyKind::from_u8(cell.detail), cell.y == 1, cell.x),
             tag => panic!("cell {id} has tag {tag}, not an expression"),
         }
+    }
+
+    /// What is known of an expression without evaluating it.
+    #[inline]
+    pub fn facts(&self, id: ExprId) -> Facts {
+        Facts::of(self.cells[id as usize])
+    }
+
+    /// Whether it is a filter that was written in `xpath3`, see [`QueryBuilder::mark_xpath3`].
+    pub fn is_xpath3(&self) -> bool {
+        self.facts(self.root).is_xpath3()
     }
 
     /// A step cell.
@@ -449,17 +591,19 @@ impl<'a> Query<'a> {
     /// Copies the cells that the expression consists of, in their order, into `into`, which is emptied before, and
     /// numbers them from 0 there; returns the root.
     pub fn extract(&self, into: &mut Vec<Cell>) -> ExprId {
-        let mut ids = SmallVec::<[u32; 64]>::from_slice(&[self.root]);
-        let mut at = 0;
-        while let Some(id) = ids.get(at) {
-            at += 1;
-            self.cells[*id as usize].map_references(|reference| {
-                ids.push(reference);
-                reference
-            });
+        // Greatest first, so that a cell which several others share is followed once.
+        let mut open = BinaryHeap::from([self.root]);
+        let mut ids = SmallVec::<[u32; 64]>::new();
+        while let Some(id) = open.pop() {
+            if ids.last() != Some(&id) {
+                ids.push(id);
+                self.cells[id as usize].map_references(|reference| {
+                    open.push(reference);
+                    reference
+                });
+            }
         }
-        ids.sort_unstable();
-        ids.dedup();
+        ids.reverse();
         into.clear();
         into.extend(ids.iter().map(|id| {
             self.cells[*id as usize].map_references(|reference| ids.partition_point(|known| *known < reference) as u32)
@@ -484,10 +628,10 @@ impl<'a> Query<'a> {
         cell.tag == TAG_FILTER || (cell.tag == TAG_PATH && cell.detail == 2)
     }
 
-    /// The function a cell calls, if it is a call.
+    /// The function a cell calls, if it is a call by the rules of any language.
     pub fn call(&self, id: ExprId) -> Option<Function> {
         let cell = &self.cells[id as usize];
-        (cell.tag == TAG_CALL).then(|| Function::from_u8(cell.detail))
+        matches!(cell.tag, TAG_CALL | TAG_APPLY).then(|| Function::from_u8(cell.detail))
     }
 
     /// The members of a list.
@@ -501,84 +645,5 @@ impl<'a> Query<'a> {
                 cell.x
             })
         })
-    }
-}
-
-/// Builds the cells of one expression.
-#[derive(Clone, Debug, Default)]
-pub struct QueryBuilder {
-    /// The cells so far.
-    pub cells: Vec<Cell>,
-    /// The constants so far; a slot is an index here.
-    pub constants: Vec<Constant>,
-}
-
-impl QueryBuilder {
-    fn push(&mut self, tag: u8, detail: u8, extra: u16, x: u32, y: u32, z: u32) -> u32 {
-        self.cells.push(Cell { tag, detail, extra, x, y, z });
-        (self.cells.len() - 1) as u32
-    }
-
-    /// Forgets everything, keeping the memory.
-    pub fn clear(&mut self) {
-        self.cells.clear();
-        self.constants.clear();
-    }
-
-    /// Adds an expression.
-    pub fn expr(&mut self, expr: Expr) -> ExprId {
-        match expr {
-            Expr::Or(a, b) => self.push(TAG_OR, 0, 0, a, b, 0),
-            Expr::And(a, b) => self.push(TAG_AND, 0, 0, a, b, 0),
-            Expr::Compare(op, a, b) => self.push(TAG_COMPARE, op as u8, 0, a, b, 0),
-            Expr::Arithmetic(op, a, b) => self.push(TAG_ARITHMETIC, op as u8, 0, a, b, 0),
-            Expr::Negate(a) => self.push(TAG_NEGATE, 0, 0, a, 0, 0),
-            Expr::Union(a, b) => self.push(TAG_UNION, 0, 0, a, b, 0),
-            Expr::StringConstant(slot) => self.push(TAG_STRING, 0, 0, slot, 0, 0),
-            Expr::NumberConstant(slot) => self.push(TAG_NUMBER, 0, 0, slot, 0, 0),
-            Expr::Call(function, arguments) => self.push(TAG_CALL, function as u8, 0, arguments, 0, 0),
-            Expr::Path(start, first) => match start {
-                PathStart::Root => self.push(TAG_PATH, 0, 0, first, 0, 0),
-                PathStart::Context => self.push(TAG_PATH, 1, 0, first, 0, 0),
-                PathStart::Expr(primary) => self.push(TAG_PATH, 2, 0, first, primary, 0),
-            },
-            Expr::Filter(primary, predicates) => self.push(TAG_FILTER, 0, 0, primary, predicates, 0),
-        }
-    }
-
-    /// Adds a string constant.
-    pub fn string(&mut self, value: &str) -> ExprId {
-        self.constants.push(Constant::String(value.into()));
-        self.expr(Expr::StringConstant((self.constants.len() - 1) as u32))
-    }
-
-    /// Adds a number constant.
-    pub fn number(&mut self, value: f64) -> ExprId {
-        self.constants.push(Constant::Number(value));
-        self.expr(Expr::NumberConstant((self.constants.len() - 1) as u32))
-    }
-
-    /// Adds a step; chains are built from their last step backwards.
-    pub fn step(&mut self, step: Step) -> StepId {
-        let (kind, symbol) = match step.test {
-            NodeTest::Node => (TEST_NODE, 0),
-            NodeTest::Any => (TEST_ANY, 0),
-            NodeTest::Name(symbol) => (TEST_NAME, symbol),
-            NodeTest::Text => (TEST_TEXT, 0),
-            NodeTest::Comment => (TEST_COMMENT, 0),
-            NodeTest::ProcessingInstruction => (TEST_INSTRUCTION, 0),
-            NodeTest::ProcessingInstructionNamed(symbol) => (TEST_TARGET, symbol),
-        };
-        self.push(TAG_STEP, step.axis as u8, kind, symbol, step.predicates, step.next)
-    }
-
-    /// Adds a list of expressions.
-    pub fn list(&mut self, members: &[ExprId]) -> ListId {
-        members.iter().rev().fold(NONE, |next, member| self.push(TAG_LIST, 0, 0, *member, next, 0))
-    }
-
-    /// The finished expression.
-    pub fn query(&self, root: ExprId) -> Query<'_> {
-        Query { cells: &self.cells, root }
     }
 }

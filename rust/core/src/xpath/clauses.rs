@@ -38,10 +38,10 @@ pub struct Clause {
 ///
 /// # Errors
 /// If the expression alone costs more than that.
-pub fn explain_clauses(
-    evaluator: &mut Evaluator<'_>,
-    query: Query<'_>,
-    constants: &[ConstantRef<'_>],
+pub fn explain_clauses<'d>(
+    evaluator: &mut Evaluator<'d>,
+    query: Query<'d>,
+    constants: &[ConstantRef<'d>],
     symbols: &dyn SymbolTable,
     prefixes: Option<&[(&str, &str)]>,
 ) -> Result<(bool, Vec<Clause>), EvaluateError> {
@@ -62,8 +62,8 @@ struct Explanation<'e, 'd, 'q> {
     left: u64,
     /// Whether the whole expression holds.
     held: bool,
-    query: Query<'q>,
-    constants: &'q [ConstantRef<'q>],
+    query: Query<'d>,
+    constants: &'q [ConstantRef<'d>],
     printer: Printer<'q>,
     clauses: Vec<Clause>,
 }
@@ -76,7 +76,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
     /// One evaluation within what is left of the budget.
     fn run<T>(
         &mut self,
-        evaluate: impl FnOnce(&mut Evaluator<'d>, Query<'q>, &'q [ConstantRef<'q>]) -> Outcome<T>,
+        evaluate: impl FnOnce(&mut Evaluator<'d>, Query<'d>, &'q [ConstantRef<'d>]) -> Outcome<T>,
     ) -> Outcome<T> {
         self.evaluator.allow(self.left);
         let outcome = evaluate(self.evaluator, self.query, self.constants);

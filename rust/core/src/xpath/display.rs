@@ -1,7 +1,9 @@
 //! Canonical text of expressions and of their parts.
 //!
 //! The text of a whole expression parses to the same cells again, as long as every name can be written: with a prefix
-//! map, names take its prefixes; a name whose namespace has none shows as `Q{uri}local`, which is for reading only.
+//! map, names take its prefixes; a name whose namespace has none shows as `Q{uri}local`, which only `xpath3` reads.
+
+mod modern;
 
 use super::alternatives::{ANY, shown};
 use super::ast::{
@@ -88,7 +90,7 @@ fn precedence(expr: Expr) -> u8 {
         Expr::Arithmetic(..) => 6,
         Expr::Negate(_) => UNARY,
         Expr::Union(..) => UNION,
-        _ => PRIMARY,
+        other => modern::precedence(other),
     }
 }
 
@@ -197,26 +199,38 @@ impl Printer<'_> {
                 self.expr(a, UNARY, out);
             }
             Expr::StringConstant(slot) | Expr::NumberConstant(slot) => match self.constants.get(slot as usize) {
+                // Only XPath 3.1 can write both kinds of quotation marks.
+                Some(ConstantRef::String(text))
+                    if self.query.is_xpath3() && text.contains('"') && text.contains('\'') =>
+                {
+                    out.push_str(&format!("\"{}\"", text.replace('"', "\"\"")));
+                }
                 Some(constant) => out.push_str(&constant_text(*constant)),
                 None => out.push('?'), // a signature without its row
             },
-            Expr::Call(function, arguments) => {
-                out.push_str(semantics::function_signature(function).name);
-                out.push('(');
-                for (number, argument) in self.query.list(arguments).enumerate() {
-                    if number > 0 {
-                        out.push_str(", ");
-                    }
-                    self.expr(argument, 0, out);
-                }
-                out.push(')');
+            Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
+                out.push_str(function.name());
+                self.members(arguments, out);
             }
             Expr::Path(start, first) => self.path(start, first, NONE, usize::MAX, out),
             Expr::Filter(primary, predicates) => {
                 self.primary(primary, out);
                 self.predicates(predicates, usize::MAX, out);
             }
+            other => self.modern(other, out),
         }
+    }
+
+    /// Arguments, or the members of a sequence, in parentheses.
+    fn members(&self, list: ListId, out: &mut String) {
+        out.push('(');
+        for (number, member) in self.query.list(list).enumerate() {
+            if number > 0 {
+                out.push_str(", ");
+            }
+            self.expr(member, 0, out);
+        }
+        out.push(')');
     }
 
     fn pair(&self, a: ExprId, sign: &str, b: ExprId, left: u8, right: u8, out: &mut String) {
@@ -227,7 +241,16 @@ impl Printer<'_> {
 
     /// What a filter's predicates or a path's steps are applied to.
     fn primary(&self, id: ExprId, out: &mut String) {
-        let bare = matches!(self.query.expr(id), Expr::Call(..) | Expr::Filter(..));
+        let bare = matches!(
+            self.query.expr(id),
+            Expr::Call(..)
+                | Expr::Filter(..)
+                | Expr::Apply(..)
+                | Expr::Variable(_)
+                | Expr::Sequence(_)
+                | Expr::ContextItem
+                | Expr::Cast(_, true, _)
+        );
         self.expr(id, if bare { 0 } else { PRIMARY + 1 }, out);
     }
 
@@ -236,10 +259,7 @@ impl Printer<'_> {
             PathStart::Root => true,
             PathStart::Context => false,
             PathStart::Expr(primary) => {
-                match self.query.expr(primary) {
-                    Expr::Filter(..) | Expr::Call(..) => self.expr(primary, 0, out),
-                    _ => self.primary(primary, out),
-                }
+                self.primary(primary, out);
                 true
             }
         };
@@ -319,6 +339,7 @@ impl Printer<'_> {
     fn name(&self, symbol: Symbol, attribute: bool, out: &mut String) {
         let prefixes = self.prefixes.unwrap_or_default();
         let (uri, local) = match self.symbols.resolve(symbol) {
+            NameTest::Local(local) if self.query.is_xpath3() => return out.push_str(&format!("*:{local}")),
             // Without such a prefix, the expression ignores namespaces.
             NameTest::Local(local) if !prefixes.iter().any(|(_, bound)| *bound == ANY) => return out.push_str(local),
             NameTest::Local(local) => (ANY, local),

@@ -1,4 +1,4 @@
-//! XPath 1.0: parser, static semantics and the exact evaluator.
+//! XPath: the cells and the evaluator of all languages, the parser of 1.0, and the normal form of filters.
 
 pub mod alternatives;
 pub mod ast;
@@ -8,6 +8,7 @@ pub mod display;
 pub mod error;
 pub mod evaluate;
 mod lexer;
+pub(crate) mod lists;
 pub mod never;
 pub mod parser;
 pub mod semantics;

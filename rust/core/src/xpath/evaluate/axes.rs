@@ -1,24 +1,29 @@
 //! Axes from one node and from a set of nodes, namespace nodes included.
 
-use super::value::NodeRef;
-use super::{EvaluateError, Evaluation};
+use super::Evaluation;
+use super::value::{NodeList, NodeRef};
 use crate::document::{NodeId, NodeKind};
+use crate::library::Outcome;
 use crate::xpath::ast::{Axis, NodeTest};
 use crate::xpath::axes::{Spent, Visits, passes, walk};
+use crate::xpath::symbols::Symbol;
 use hashbrown::HashSet;
 
-type Found = Result<Vec<NodeRef>, EvaluateError>;
+type Found = Outcome<NodeList>;
+
+/// Children of an element that are looked at before the list of a name is tried for the others.
+const FEW_CHILDREN: u64 = 48;
 
 /// Nodes collected so far, with a note of whether they came in document order.
 struct Sink {
-    nodes: Vec<NodeRef>,
+    nodes: NodeList,
     ordered: bool,
     most: usize,
 }
 
 impl Sink {
     fn new(most: usize) -> Self {
-        Sink { nodes: Vec::new(), ordered: true, most }
+        Sink { nodes: NodeList::new(), ordered: true, most }
     }
 
     fn push(&mut self, node: NodeRef) {
@@ -32,7 +37,7 @@ impl Sink {
 }
 
 /// Sorts into document order and drops duplicates.
-pub(super) fn in_order(nodes: &mut Vec<NodeRef>) {
+pub(super) fn in_order(nodes: &mut NodeList) {
     if !nodes.is_sorted_by(|a, b| a < b) {
         nodes.sort_unstable();
         nodes.dedup();
@@ -52,9 +57,9 @@ impl Evaluation<'_, '_> {
         (axis, test): (Axis, NodeTest),
         sink: &mut Sink,
         mut goes_on: impl FnMut(NodeId) -> bool,
-    ) -> Result<(), EvaluateError> {
+    ) -> Outcome<()> {
         let (document, symbols) = (self.document, self.evaluator.symbols);
-        let left = self.evaluator.cost_limit.saturating_sub(self.evaluator.cost);
+        let left = self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost);
         let visits = Visits::new(left);
         let outcome = walk(document, node, axis, &visits, |id| {
             if !goes_on(id) {
@@ -65,13 +70,57 @@ impl Evaluation<'_, '_> {
             }
             Ok::<bool, Spent>(sink.full())
         });
+        self.evaluator.visited += left - visits.left();
         self.charge(left - visits.left() + u64::from(outcome.is_err()))
     }
 
+    /// Whether the elements that pass a name test are better taken from their list.
+    #[inline]
+    fn is_listed(&self, symbol: Symbol) -> bool {
+        let evaluator = &*self.evaluator;
+        (evaluator.lists.get().is_some() || evaluator.visited >= self.document.len() as u64)
+            && evaluator.symbols.is_expanded_only(symbol)
+    }
+
+    /// Adds the children of a node that pass a name test: the commonest step.
+    #[inline]
+    fn named_children(&mut self, parent: NodeId, symbol: Symbol, sink: &mut Sink) -> Outcome<()> {
+        let (nodes, symbols) = (self.document.nodes(), self.evaluator.symbols);
+        let (last, mut id, mut visits) = (nodes[parent as usize].last, parent + 1, 0);
+        while id <= last && !sink.full() {
+            if visits == FEW_CHILDREN && self.is_listed(symbol) {
+                let listed = self.evaluator.lists().within(symbol, id, last);
+                if listed.len() < (last - id) as usize / 16 {
+                    let children = listed.iter().filter(|child| nodes[**child as usize].parent == parent);
+                    children.for_each(|child| sink.push(NodeRef::tree(*child)));
+                    visits += listed.len() as u64;
+                    break;
+                }
+            }
+            let node = &nodes[id as usize];
+            if symbols.passes(node.name, symbol) && node.kind == NodeKind::Element {
+                sink.push(NodeRef::tree(id));
+            }
+            (id, visits) = (node.last + 1, visits + 1);
+        }
+        self.evaluator.visited += visits.saturating_sub(FEW_CHILDREN);
+        self.charge(visits)
+    }
+
     /// Adds what an axis leads to from a node, in the order of the axis.
-    fn follow(&mut self, node: NodeRef, axis: Axis, test: NodeTest, sink: &mut Sink) -> Result<(), EvaluateError> {
+    fn follow(&mut self, node: NodeRef, axis: Axis, test: NodeTest, sink: &mut Sink) -> Outcome<()> {
         let id = node.id();
         if !node.is_namespace() {
+            match (axis, test) {
+                (Axis::Child, NodeTest::Name(symbol)) => return self.named_children(id, symbol, sink),
+                (Axis::Descendant, NodeTest::Name(symbol)) if self.is_listed(symbol) => {
+                    let listed = self.evaluator.lists().within(symbol, id + 1, self.document.node(id).last);
+                    let count = listed.len().min(sink.most.saturating_sub(sink.nodes.len()));
+                    listed[..count].iter().for_each(|id| sink.push(NodeRef::tree(*id)));
+                    return self.charge(1 + count as u64);
+                }
+                _ => {}
+            }
             if axis == Axis::Namespace && self.document.node(id).kind == NodeKind::Element {
                 if matches!(test, NodeTest::Node | NodeTest::Any) {
                     let count = self.namespaces(id)?.len();
@@ -117,6 +166,11 @@ impl Evaluation<'_, '_> {
         let mut sink = Sink::new(most);
         let document = self.document;
         self.charge(nodes.len() as u64)?;
+        if let ([node], Axis::Child | Axis::Attribute | Axis::SelfAxis | Axis::Parent | Axis::Descendant) =
+            (nodes, axis)
+        {
+            return self.follow(*node, axis, test, &mut sink).map(|()| sink.nodes);
+        }
         let mut seen: HashSet<NodeId, foldhash::fast::FixedState> = HashSet::default();
         // Everything up to here has been looked at.
         let mut covered = 0;

@@ -2,13 +2,14 @@
 
 use super::number::to_number;
 use super::value::{NodeRef, Nodes};
-use super::{Context, EvaluateError, Evaluation};
+use super::{Context, Evaluation};
+use crate::library::Outcome;
 use crate::xpath::ast::{CompareOp, ExprId};
 use crate::xpath::semantics::Type;
 use hashbrown::HashSet;
 use std::cmp::Ordering;
 
-type Truth = Result<bool, EvaluateError>;
+type Truth = Outcome<bool>;
 
 fn equality(op: CompareOp) -> bool {
     matches!(op, CompareOp::Equal | CompareOp::NotEqual)
@@ -31,7 +32,7 @@ fn compare_booleans(op: CompareOp, a: bool, b: bool) -> bool {
     compare_numbers(op, f64::from(u8::from(a)), f64::from(u8::from(b)))
 }
 
-impl<'r> Evaluation<'r, '_> {
+impl<'d> Evaluation<'_, 'd> {
     pub(super) fn compare(&mut self, op: CompareOp, a: ExprId, b: ExprId, context: Context) -> Truth {
         match (self.type_of(a), self.type_of(b)) {
             (Type::Boolean, Type::NodeSet) | (Type::NodeSet, Type::Boolean) => {
@@ -53,7 +54,7 @@ impl<'r> Evaluation<'r, '_> {
             (Type::String, Type::String) if equality(op) => {
                 let (left, right) = (self.string(a, context)?, self.string(b, context)?);
                 self.charge_text(left.len().min(right.len()))?;
-                Ok((left == right) == (op == CompareOp::Equal))
+                Ok((*left == *right) == (op == CompareOp::Equal))
             }
             _ => Ok(compare_numbers(op, self.number(a, context)?, self.number(b, context)?)),
         }
@@ -67,15 +68,7 @@ impl<'r> Evaluation<'r, '_> {
         }
         if self.type_of(other) == Type::String && equality(op) {
             let text = self.string(other, context)?;
-            for &node in nodes.iter() {
-                let value = self.string_of(node)?;
-                let same_length = value.len() == text.len();
-                self.charge_text(if same_length { text.len() } else { 0 })?;
-                if (same_length && *value == *text) == (op == CompareOp::Equal) {
-                    return Ok(true);
-                }
-            }
-            return Ok(false);
+            return self.compare_texts(op, &nodes, &text);
         }
         let number = self.number(other, context)?;
         for &node in nodes.iter() {
@@ -86,7 +79,21 @@ impl<'r> Evaluation<'r, '_> {
         Ok(false)
     }
 
-    fn compare_sets(&mut self, op: CompareOp, left: &Nodes<'r>, right: &Nodes<'r>) -> Truth {
+    /// Whether some node is equal, or unequal, to a string.
+    pub(super) fn compare_texts(&mut self, op: CompareOp, nodes: &[NodeRef], text: &str) -> Truth {
+        for &node in nodes {
+            let value = self.string_of(node)?;
+            let same_length = value.len() == text.len();
+            self.charge_text(if same_length { text.len() } else { 0 })?;
+            if (same_length && value == text) == (op == CompareOp::Equal) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Two node-sets, of which the left one is not empty.
+    pub(super) fn compare_sets(&mut self, op: CompareOp, left: &Nodes<'d>, right: &Nodes<'d>) -> Truth {
         if right.is_empty() {
             return Ok(false);
         }
@@ -118,7 +125,7 @@ impl<'r> Evaluation<'r, '_> {
         }
     }
 
-    fn share_a_string(&mut self, left: &Nodes<'r>, right: &Nodes<'r>) -> Truth {
+    fn share_a_string(&mut self, left: &Nodes<'d>, right: &Nodes<'d>) -> Truth {
         if left.len().min(right.len()) == 1 {
             let (one, many) = if left.len() == 1 { (left[0], right) } else { (right[0], left) };
             if let (Nodes::Own(_), _) | (_, 1) = (many, many.len()) {
@@ -150,7 +157,7 @@ impl<'r> Evaluation<'r, '_> {
         self.any_in(probing, &strings)
     }
 
-    fn any_in(&mut self, nodes: &[NodeRef], strings: &HashSet<&'r str, foldhash::fast::FixedState>) -> Truth {
+    fn any_in(&mut self, nodes: &[NodeRef], strings: &HashSet<&'d str, foldhash::fast::FixedState>) -> Truth {
         for &node in nodes {
             let value = self.string_of(node)?;
             self.charge_text(value.len())?;
@@ -161,10 +168,7 @@ impl<'r> Evaluation<'r, '_> {
         Ok(false)
     }
 
-    fn distinct_strings(
-        &mut self,
-        nodes: &[NodeRef],
-    ) -> Result<HashSet<&'r str, foldhash::fast::FixedState>, EvaluateError> {
+    fn distinct_strings(&mut self, nodes: &[NodeRef]) -> Outcome<HashSet<&'d str, foldhash::fast::FixedState>> {
         let mut strings = HashSet::with_capacity_and_hasher(nodes.len(), foldhash::fast::FixedState::default());
         for &node in nodes {
             let value = self.string_of(node)?;
@@ -174,7 +178,7 @@ impl<'r> Evaluation<'r, '_> {
         Ok(strings)
     }
 
-    fn number_range(&mut self, nodes: &Nodes<'r>) -> Result<Option<(f64, f64)>, EvaluateError> {
+    fn number_range(&mut self, nodes: &Nodes<'d>) -> Outcome<Option<(f64, f64)>> {
         if let Nodes::Shared(closed) = nodes
             && let Some(range) = closed.range.get()
         {
@@ -194,7 +198,7 @@ impl<'r> Evaluation<'r, '_> {
         Ok(range)
     }
 
-    pub(super) fn number_of(&mut self, node: NodeRef) -> Result<f64, EvaluateError> {
+    pub(super) fn number_of(&mut self, node: NodeRef) -> Outcome<f64> {
         let text = self.string_of(node)?;
         self.charge_text(text.len())?;
         Ok(to_number(text))

@@ -56,11 +56,6 @@ fn long_number(digits: &str) -> f64 {
     format!("{whole}.{decimals}{}", u8::from(has_nonzero(rest))).parse().unwrap_or(f64::NAN)
 }
 
-/// Whether a byte is white space in XML: space, tab, line feed or carriage return.
-pub(super) fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
-}
-
 fn trim(text: &str) -> &str {
     text.trim_matches([' ', '\t', '\n', '\r'])
 }

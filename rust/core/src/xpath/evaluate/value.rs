@@ -1,8 +1,10 @@
 //! Nodes and values that evaluation works on.
 
 use super::number;
-use crate::document::NodeId;
+use crate::document::{Document, NodeId};
+use crate::library::{Atomic, Item, Sequence, Text};
 use hashbrown::HashSet;
+use smallvec::SmallVec;
 use std::cell::OnceCell;
 use std::ops::Deref;
 use std::rc::Rc;
@@ -30,6 +32,21 @@ impl NodeRef {
     /// The namespace node number `number` of an element.
     pub(crate) const fn namespace(element: NodeId, number: u32) -> Self {
         NodeRef { id: element, namespace: number + 1 }
+    }
+
+    /// Stands for a context item that is no node, by its place among those of an evaluation.
+    pub(super) const fn item(number: usize) -> Self {
+        NodeRef { id: number as NodeId, namespace: u32::MAX }
+    }
+
+    #[inline]
+    pub(super) fn item_number(self) -> Option<usize> {
+        (self.namespace == u32::MAX).then_some(self.id as usize)
+    }
+
+    #[inline]
+    pub(super) fn is_in_tree(self) -> bool {
+        self.namespace == 0
     }
 
     /// Its number in the tree; for a namespace node, its element's.
@@ -61,7 +78,32 @@ pub enum Value {
     Boolean(bool),
 }
 
+/// A value as the index looks it up.
+#[derive(Debug)]
+pub enum Computed<'d> {
+    /// A number.
+    Number(f64),
+    /// A string, or the strings among the atomised items of a sequence.
+    Texts(SmallVec<[Text<'d>; 1]>),
+}
+
 impl Value {
+    /// A sequence of XPath 3.1: its nodes if it has nothing else, a single number or truth value as such, and otherwise
+    /// the strings of its items with spaces between them.
+    pub(super) fn of_items(items: &[Item<'_>], document: &Document) -> Value {
+        let text = |item: &Item<'_>| match item {
+            Item::Atomic(value) => value.to_text().as_str().to_owned(),
+            Item::Node(node) => document.string_value(*node).to_owned(),
+            Item::Constructed(fragment) => fragment.text(document),
+        };
+        match (super::typed::nodes_of(items), items) {
+            (Some(nodes), _) => Value::Nodes(nodes.into_vec()),
+            (_, [Item::Atomic(Atomic::Boolean(value))]) => Value::Boolean(*value),
+            (_, [Item::Atomic(value)]) if value.is_numeric() => Value::Number(value.to_double().unwrap_or(f64::NAN)),
+            _ => Value::String(items.iter().map(text).collect::<Vec<_>>().join(" ")),
+        }
+    }
+
     /// `boolean()` of the value (§4.3).
     pub fn to_boolean(&self) -> bool {
         match self {
@@ -87,10 +129,13 @@ pub(super) fn number_is_true(number: f64) -> bool {
     number != 0.0 && !number.is_nan()
 }
 
+/// Nodes; most steps select few.
+pub(super) type NodeList = SmallVec<[NodeRef; 4]>;
+
 /// A node-set that does not depend on the context, with what comparisons derive from it.
 #[derive(Debug)]
 pub(super) struct Closed<'r> {
-    pub(super) nodes: Vec<NodeRef>,
+    pub(super) nodes: NodeList,
     /// Its distinct string-values.
     pub(super) strings: OnceCell<HashSet<&'r str, foldhash::fast::FixedState>>,
     /// Its least and greatest number; `None` if no string-value is a number.
@@ -100,7 +145,7 @@ pub(super) struct Closed<'r> {
 /// A node-set during evaluation.
 #[derive(Debug)]
 pub(super) enum Nodes<'r> {
-    Own(Vec<NodeRef>),
+    Own(NodeList),
     Shared(Rc<Closed<'r>>),
 }
 
@@ -114,11 +159,37 @@ impl Deref for Nodes<'_> {
     }
 }
 
-impl Nodes<'_> {
-    pub(super) fn into_vec(self) -> Vec<NodeRef> {
+impl<'r> Nodes<'r> {
+    #[inline]
+    pub(super) fn into_own(self) -> NodeList {
         match self {
             Nodes::Own(nodes) => nodes,
-            Nodes::Shared(closed) => closed.nodes.clone(),
+            Nodes::Shared(closed) => NodeList::from_slice(&closed.nodes),
+        }
+    }
+
+    pub(super) fn into_shared(self) -> Rc<Closed<'r>> {
+        match self {
+            Nodes::Own(nodes) => Rc::new(Closed { nodes, strings: OnceCell::new(), range: OnceCell::new() }),
+            Nodes::Shared(closed) => closed,
+        }
+    }
+}
+
+/// A sequence during evaluation.
+pub(super) enum Items<'d> {
+    Own(Sequence<'d>),
+    Shared(Rc<Sequence<'d>>),
+}
+
+impl<'d> Deref for Items<'d> {
+    type Target = [Item<'d>];
+
+    #[inline]
+    fn deref(&self) -> &[Item<'d>] {
+        match self {
+            Items::Own(items) => items,
+            Items::Shared(items) => items,
         }
     }
 }
