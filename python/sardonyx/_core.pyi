@@ -28,6 +28,7 @@ __all__ = [
     "container_format",
     "decode",
     "decompose",
+    "evaluate_xpath3",
     "evaluate_xquery",
     "notification_ids",
     "release_memory",
@@ -547,6 +548,18 @@ def decompose(table: Any, limits: Mapping[str, int | str] | None = None) -> Deco
 
     `errors`: `row` (uint32), `kind`, `message`, `line`, `column` (uint64 or null), for rows that `Index.register`
     refuses.
+    """
+
+def evaluate_xpath3(
+    query: str,
+    payload: bytes | str,
+    namespaces: Namespaces | None = None,
+    arrival_us: int | None = None,
+    cost_limit: int | None = None,
+) -> list[tuple[str, str]]:
+    """The items of an `xpath3` expression on one document; unlike a filter, it raises `DynamicError`.
+
+    Each is its type, such as `xs:integer` or `element()`, and its text: XML for nodes other than attributes.
     """
 
 def evaluate_xquery(

@@ -47,6 +47,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(index::check, module)?)?;
     module.add_function(wrap_pyfunction!(conditions::conditions, module)?)?;
     module.add_function(wrap_pyfunction!(decompose::decompose, module)?)?;
+    module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;

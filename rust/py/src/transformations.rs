@@ -11,10 +11,17 @@ use arrow_schema::ArrowError;
 use hashbrown::HashMap;
 use pyo3::prelude::*;
 use pyo3::types::PyMapping;
+use sardonyx_core::document::{Document, NodeKind, Serializer};
+use sardonyx_core::library::Item;
 use sardonyx_core::transform::Snapshot;
-use sardonyx_core::transform::evaluate::Evaluator;
+use sardonyx_core::transform::error::TransformError;
+use sardonyx_core::transform::evaluate::text_of;
 use sardonyx_core::transform::results::Transformed;
+use sardonyx_core::xpath::ast::QueryBuilder;
+use sardonyx_core::xpath::evaluate::{Evaluator, Focus, Program};
+use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
 use sardonyx_core::xquery::parser::{StaticContext, parse};
+use sardonyx_core::{xpath, xquery};
 use std::sync::Arc;
 
 /// Collects results for Arrow: each different text and id once.
@@ -100,7 +107,56 @@ pub(crate) fn evaluate_xquery(
     work(py, || {
         let module = parse(query, &StaticContext { namespaces: &borrow(&pairs), limits: limits.query })?;
         let document = payload.parse(&limits.document)?;
-        let cost_limit = cost_limit_or_default(cost_limit);
-        Ok(Evaluator::new(&document, cost_limit).text(&module)?)
+        Ok(text_of(&module, &document, cost_limit_or_default(cost_limit))?)
     })
+}
+
+/// The items of an `xpath3` expression on one document, evaluated strictly: the type and the text of each.
+#[pyfunction]
+#[pyo3(signature = (query, payload, namespaces=None, arrival_us=None, cost_limit=None))]
+pub(crate) fn evaluate_xpath3(
+    py: Python<'_>,
+    query: &str,
+    payload: Payload,
+    namespaces: Option<&Bound<'_, PyMapping>>,
+    arrival_us: Option<i64>,
+    cost_limit: Option<u64>,
+) -> PyResult<Vec<(&'static str, String)>> {
+    let pairs = crate::document::namespaces(namespaces)?;
+    let limits = AllLimits::read(None)?;
+    work(py, || {
+        let context = xpath::parser::StaticContext { namespaces: &borrow(&pairs), ..Default::default() };
+        let (mut symbols, mut builder) = (Symbols::default(), QueryBuilder::default());
+        let root = xquery::filter::parse(query, &context, &mut symbols, &mut builder)?;
+        let mut document = payload.parse(&limits.document)?;
+        document.set_now(arrival_us.unwrap_or(document.now()));
+        let (symbols, limit) = (DocumentSymbols::new(&document, &symbols), cost_limit_or_default(cost_limit));
+        let program =
+            Program { query: builder.query(root), constants: &builder.constants, host: None, is_repeated: false };
+        let items = Evaluator::new(&document, &symbols, limit).sequence(program, &Focus::node(0));
+        let items = items.map_err(|failure| TransformError::of(failure, limit))?;
+        Ok(items.iter().map(|item| described(item, &document)).collect())
+    })
+}
+
+fn described(item: &Item<'_>, document: &Document) -> (&'static str, String) {
+    let node = match item {
+        Item::Atomic(value) => return (value.type_name(), value.to_text().to_string()),
+        Item::Constructed(fragment) => return ("node()", fragment.text(document)),
+        Item::Node(node) => *node,
+    };
+    let mut xml = Serializer::default();
+    let kind = match document.node(node).kind {
+        NodeKind::Attribute => return ("attribute()", document.string_value(node).to_owned()),
+        NodeKind::Root => "document-node()",
+        NodeKind::Element => "element()",
+        NodeKind::Text => "text()",
+        NodeKind::Comment => "comment()",
+        NodeKind::ProcessingInstruction => "processing-instruction()",
+    };
+    match node {
+        0 => document.children(node).for_each(|child| xml.copy(document, child)),
+        _ => xml.copy(document, node),
+    }
+    (kind, xml.into_text())
 }

@@ -14,6 +14,7 @@ use crate::index;
 use crate::index::SegmentBuilder;
 use crate::index::Snapshot;
 use crate::matcher::{self, Inverted, Matches, Settings};
+use crate::transform::program::Standalone;
 use crate::xpath::ast::Cell;
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::{QueryLimits, StaticContext};
@@ -319,9 +320,10 @@ impl Population {
         self.remove(&id);
         let shape = match parsed.select {
             Select::Roots => Shape::Roots,
-            Select::Construct { module, variables } => {
-                Shape::Constructed { module: module.into(), blocks: variables.iter().map(|at| at.block).collect() }
-            }
+            Select::Construct { module, variables } => Shape::Constructed {
+                constructor: Arc::new(Standalone::new(&module)),
+                blocks: variables.iter().map(|at| at.block).collect(),
+            },
         };
         let last = steps[steps.len() - 1];
         self.publishers += usize::from(publish.is_some());

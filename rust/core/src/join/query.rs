@@ -1,7 +1,7 @@
 //! Queries: what subscriptions ask of pairs of tuples, equal ones once.
 
 use super::parts::{DefinitionId, EdgeId, OperandId, SourceId};
-use crate::xquery::ast::Module;
+use crate::transform::program::Standalone;
 use crate::xscl::ast::OperatorKind;
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ pub enum Shape {
     /// A constructed element.
     Constructed {
         /// The constructor; its first variables are the nodes given out.
-        module: Arc<Module>,
+        constructor: Arc<Standalone>,
         /// For each node given out the number of its block.
         blocks: Box<[u16]>,
     },

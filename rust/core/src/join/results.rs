@@ -6,11 +6,11 @@ use super::state::{Found, FoundDocument};
 use crate::document::{Document, Limits, NodeId, Serializer, parse_str};
 use crate::transform::construct::{Builder, write};
 use crate::transform::error::TransformError;
-use crate::transform::evaluate::{Evaluator, Focus};
-use crate::transform::value::Item;
-use crate::xquery::ast::Module;
+use crate::transform::evaluate::Evaluator;
+use crate::transform::program::Standalone;
+use crate::xpath::symbols::DocumentSymbols;
 use blake2::{Blake2b, Digest, digest::consts::U16};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The element around the roots of blocks.
@@ -107,7 +107,7 @@ impl Results {
                 out.extend(["</", RESULT, ">"]);
                 Ok(Some(out))
             }
-            Shape::Constructed { module, blocks } => {
+            Shape::Constructed { constructor, blocks } => {
                 let Some(document) = self.read(found, budget, payer)? else { return Ok(None) };
                 let roots: SmallVec<[NodeId; 4]> = document.children(document.root_element()).collect();
                 let nodes = found.nodes.iter().zip(blocks).map(|(node, block)| {
@@ -125,7 +125,7 @@ impl Results {
                         "the restored join state lacks a node of this result".to_owned(),
                     )
                 })?;
-                constructed(module, document, &nodes, budget, payer)
+                constructed(constructor, document, &nodes, budget, payer)
             }
         }
     }
@@ -169,19 +169,19 @@ pub(super) fn own_limits() -> Limits {
 }
 
 fn constructed(
-    module: &Module,
+    constructor: &Standalone,
     document: &Document,
     nodes: &[NodeId],
     budget: &mut Budget,
     payer: &Payer,
 ) -> Result<Option<String>, TransformError> {
-    let mut evaluator = Evaluator::new(document, budget.cost.left(payer));
-    evaluator.restart(module.slots);
+    let symbols = DocumentSymbols::new(document, &constructor.symbols);
+    let mut evaluator = Evaluator::new(document, &symbols, budget.cost.left(payer));
     for (slot, node) in (0..).zip(nodes) {
-        evaluator.bind(slot, smallvec![Item::Node(*node)]);
+        evaluator.bind(slot, *node);
     }
     let mut builder = Builder::new(document);
-    let emitted = evaluator.emit(&module.body, &Focus::node(0), &mut builder);
+    let emitted = evaluator.emit(&constructor.program, &mut builder);
     let events = builder.into_events();
     let mut serializer = Serializer::default();
     let output_limit = budget.output.left(payer);

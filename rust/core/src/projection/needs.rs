@@ -11,7 +11,8 @@ use crate::xpath::ast::Axis;
 use crate::xpath::display::texts;
 use crate::xpath::parser::{Parser, StaticContext};
 use crate::xpath::symbols::Symbols;
-use crate::xquery::ast::{Clause, Expr, Flwor, Function, Module, NodeTest, Part, Path, Slot, Step};
+use crate::xquery::ast::{Clause, Expr, Flwor, Function, Module, NodeTest, Part, Path, Slot, Step, TypeOp};
+use crate::xquery::calls::{passes_on, reads_focus};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Who needs more than so many lines, or has longer routes or more of them in one value, gets whole documents.
@@ -27,6 +28,7 @@ pub fn needs(module: &Module) -> Option<Vec<String>> {
         slots: vec![Nodes::new(); module.slots as usize],
         noted: BTreeMap::new(),
         conditions: BTreeSet::new(),
+        is_focused: false,
     };
     let result = finder.value(&module.body, &Nodes::from([Route::default()])).ok()?;
     finder.note_whole(&result).ok()?;
@@ -47,6 +49,8 @@ struct Finder {
     /// Nodes that are needed, and whether all is that is in them.
     noted: BTreeMap<Route, bool>,
     conditions: BTreeSet<String>,
+    /// Whether the context item is one that the query chose, and so perhaps not the document.
+    is_focused: bool,
 }
 
 impl Finder {
@@ -106,10 +110,19 @@ impl Finder {
             Expr::Filter(primary, predicates) => {
                 let nodes = self.value(primary, focus)?;
                 for predicate in predicates {
-                    self.value(predicate, &nodes)?;
+                    self.focused(predicate, &nodes)?;
                 }
                 return Ok(nodes);
             }
+            Expr::Map(items, each) => {
+                let nodes = self.value(items, focus)?;
+                return self.focused(each, &nodes);
+            }
+            Expr::Typed(TypeOp::Treat, operand, _) => return self.value(operand, focus),
+            Expr::Typed(TypeOp::InstanceOf, operand, _) => {
+                self.value(operand, focus)?;
+            }
+            Expr::Typed(TypeOp::Cast | TypeOp::Castable, operand, _) => self.text(operand, focus)?,
             Expr::Quantified { bindings, satisfies, .. } => {
                 for (slot, sequence) in bindings {
                     self.slots[*slot as usize] = self.value(sequence, focus)?;
@@ -147,6 +160,14 @@ impl Finder {
         Ok(Nodes::new())
     }
 
+    /// The same with a context item of its own.
+    fn focused(&mut self, expr: &Expr, focus: &Nodes) -> Found<Nodes> {
+        let around = std::mem::replace(&mut self.is_focused, true);
+        let nodes = self.value(expr, focus);
+        self.is_focused = around;
+        nodes
+    }
+
     /// Notes an expression whose nodes are read or copied.
     fn text(&mut self, expr: &Expr, focus: &Nodes) -> Found<()> {
         let nodes = self.value(expr, focus)?;
@@ -155,7 +176,9 @@ impl Finder {
 
     fn call(&mut self, function: Function, arguments: &[Expr], focus: &Nodes) -> Found<Nodes> {
         match function {
-            Function::Position | Function::Last | Function::True | Function::False => {}
+            _ if function.arity() == (0, 0) => {}
+            // They read attributes that no path leads to.
+            Function::Id | Function::Lang => return Err(Everything),
             Function::Boolean
             | Function::Not
             | Function::Count
@@ -175,24 +198,18 @@ impl Finder {
                 }
                 return Ok(Nodes::from([Route::default()]));
             }
-            Function::Unordered
-            | Function::Reverse
-            | Function::ZeroOrOne
-            | Function::OneOrMore
-            | Function::ExactlyOne
-            | Function::Subsequence => {
-                let nodes = self.value(&arguments[0], focus)?;
-                for number in &arguments[1..] {
-                    self.text(number, focus)?;
-                }
-                return Ok(nodes);
-            }
-            // All others read texts, without an argument that of the context.
-            _ if arguments.is_empty() => self.note_whole(focus)?,
+            _ if reads_focus(function, arguments.len()) => self.note_whole(focus)?,
+            // All others read the texts of what they do not return.
             _ => {
-                for argument in arguments {
-                    self.text(argument, focus)?;
+                let mut returned = Nodes::new();
+                for (at, argument) in arguments.iter().enumerate() {
+                    if passes_on(function, at) {
+                        returned.extend(self.value(argument, focus)?);
+                    } else {
+                        self.text(argument, focus)?;
+                    }
                 }
+                return Ok(returned);
             }
         }
         Ok(Nodes::new())
@@ -218,7 +235,7 @@ impl Finder {
                 }
                 Step::Expr(expr) => {
                     self.note(&nodes)?;
-                    nodes = self.value(expr, &nodes)?;
+                    nodes = self.focused(expr, &nodes)?;
                 }
             }
         }
@@ -233,7 +250,7 @@ impl Finder {
         }
         self.note(nodes)?;
         for predicate in predicates {
-            self.value(predicate, nodes)?;
+            self.focused(predicate, nodes)?;
         }
         Ok(())
     }
@@ -288,17 +305,16 @@ impl Finder {
     }
 
     fn flwor(&mut self, flwor: &Flwor, focus: &Nodes) -> Found<Nodes> {
-        let is_at_document = focus.iter().all(|route| route.steps.is_empty());
         for (number, clause) in flwor.clauses.iter().enumerate() {
             match clause {
                 Clause::For { slot, position: None, sequence: sequence @ Expr::Path(path) } => {
                     let conditions = conditions_of(sequence);
                     let mut nodes = self.path(path, conditions.len(), focus)?;
-                    let rest = is_at_document.then_some((*slot, &flwor.clauses[number + 1..]));
+                    let rest = (!self.is_focused).then_some((*slot, &flwor.clauses[number + 1..]));
                     self.mark(&mut nodes, conditions, rest);
                     self.note(&nodes)?;
                     for condition in conditions {
-                        self.value(condition, &nodes)?;
+                        self.focused(condition, &nodes)?;
                     }
                     self.slots[*slot as usize] = nodes;
                 }

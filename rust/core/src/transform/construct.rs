@@ -4,8 +4,8 @@
 //! event; nothing is copied before the text is written.
 
 use super::error::TransformError;
-use super::value::{Atomic, AttributeName, Event, Fragment, Item, Text};
 use crate::document::{Document, NodeId, NodeKind, Serializer, XML_URI};
+use crate::library::{Atomic, AttributeName, DynamicError, Event, Fragment, Item, Text};
 use crate::xquery::ast::ExactName;
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -88,7 +88,7 @@ impl<'a> Builder<'a> {
     ///
     /// # Errors
     /// `XQTY0024` after other content, `XQDY0025` for a second one of the same name.
-    pub fn attribute(&mut self, name: AttributeName<'a>, value: Text<'a>) -> Result<(), TransformError> {
+    pub fn attribute(&mut self, name: AttributeName<'a>, value: Text<'a>) -> Result<(), DynamicError> {
         self.boundary();
         let document = self.document;
         let (_, local, uri) = parts(document, name);
@@ -103,7 +103,7 @@ impl<'a> Builder<'a> {
         if let Some(open) = self.open.last_mut() {
             if open.has_content {
                 let message = format!("the attribute {local} comes after other content of its element");
-                return Err(TransformError::dynamic("XQTY0024", message));
+                return Err(DynamicError { code: "XQTY0024", message });
             }
             // Most elements have a handful of attributes; the others do not make it quadratic.
             let is_known = if open.attributes.len() < FEW {
@@ -120,7 +120,7 @@ impl<'a> Builder<'a> {
                 open.names.contains(&(local, uri))
             };
             if is_known {
-                return Err(TransformError::dynamic("XQDY0025", format!("two attributes are named {local}")));
+                return Err(DynamicError { code: "XQDY0025", message: format!("two attributes are named {local}") });
             }
             open.attributes.push(name);
         }
@@ -167,7 +167,7 @@ impl<'a> Builder<'a> {
     ///
     /// # Errors
     /// Those of [`Self::attribute`], for attributes.
-    pub fn node(&mut self, node: NodeId) -> Result<(), TransformError> {
+    pub fn node(&mut self, node: NodeId) -> Result<(), DynamicError> {
         self.boundary();
         match self.document.node(node).kind {
             NodeKind::Attribute => {
@@ -188,7 +188,7 @@ impl<'a> Builder<'a> {
     ///
     /// # Errors
     /// Those of [`Self::attribute`], for attributes.
-    pub fn item(&mut self, item: &Item<'a>) -> Result<(), TransformError> {
+    pub fn item(&mut self, item: &Item<'a>) -> Result<(), DynamicError> {
         match item {
             Item::Atomic(value) => self.atomic(value),
             Item::Node(node) => self.node(*node)?,

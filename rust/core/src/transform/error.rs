@@ -1,7 +1,9 @@
 //! Why a transformation of one document gave up.
 
+use crate::library::{DynamicError, Failure};
 use crate::xpath::evaluate::EvaluateError;
 use std::fmt;
+use std::rc::Rc;
 
 /// An error while a query is evaluated on a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,26 @@ impl TransformError {
     /// A dynamic error.
     pub fn dynamic(code: &'static str, message: impl Into<String>) -> TransformError {
         TransformError::Dynamic { code, message: message.into() }
+    }
+
+    /// The failure of an evaluation that had this cost limit.
+    pub fn of(failure: Failure, limit: u64) -> TransformError {
+        match failure {
+            Failure::Dynamic(error) => Rc::unwrap_or_clone(error).into(),
+            Failure::CostLimit => TransformError::CostLimit { limit },
+        }
+    }
+}
+
+impl From<DynamicError> for TransformError {
+    fn from(DynamicError { code, message }: DynamicError) -> TransformError {
+        TransformError::Dynamic { code, message }
+    }
+}
+
+impl From<DynamicError> for Failure {
+    fn from(error: DynamicError) -> Failure {
+        Failure::Dynamic(error.into())
     }
 }
 

@@ -36,7 +36,7 @@ struct Uses {
 /// The operators of a plan, outermost first.
 pub fn explain(part: &SnapshotSegment<Segment>, plan: PlanId) -> Vec<Line> {
     let population = &*part.segment;
-    if population.plan(plan).module.is_some() {
+    if population.plan(plan).program.is_some() {
         let why = "by the exact evaluator, on every document: this strategy shares nothing".to_owned();
         return vec![Line {
             operator: "evaluate",
@@ -172,15 +172,7 @@ impl Explainer<'_> {
                 self.line("group-by", stream_text(self.operators, own.stream), depth + 1, 0, "");
                 self.piece(&own.body, depth + 1);
             }
-            Piece::Residue(residue) => {
-                let what = match &residue.expr {
-                    Expr::Flwor(_) => "a FLWR expression",
-                    Expr::Path(_) => "a path",
-                    Expr::Call(function, _) => function.name(),
-                    _ => "an expression",
-                };
-                self.line("evaluate", what.to_owned(), depth, 0, RESIDUE);
-            }
+            Piece::Residue(residue) => self.line("evaluate", residue.description().to_owned(), depth, 0, RESIDUE),
         }
     }
 

@@ -3,7 +3,6 @@
 mod bits;
 pub mod bulk;
 mod candidates;
-pub mod compare;
 pub mod construct;
 pub mod error;
 pub mod evaluate;
@@ -11,13 +10,15 @@ pub mod execute;
 pub mod explain;
 mod necessary;
 pub mod plan;
+pub mod program;
 pub mod results;
 pub mod segment;
-pub mod value;
 pub mod walk;
+mod warning;
 
 pub use necessary::{NecessaryFilter, item_filter};
 pub use segment::filters_of;
+pub use warning::warning;
 
 /// Transformations that change while documents are transformed.
 pub type Transformations = crate::population::Population<segment::Segment>;

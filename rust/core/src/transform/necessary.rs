@@ -1,16 +1,18 @@
 //! The filters of a transformation: a document on which a query gives something, or fails, satisfies one of them.
 //!
 //! So transformations wait in an index of filters like everybody else, and a document costs nothing for those that it has
-//! nothing for. What XPath 1.0 can not say is left out of a filter: it may hold where the query gives nothing, never the
+//! nothing for. Conditions are said in XPath 1.0 where they can be, which every site reads, and tests against constants
+//! as they are; the rest is left out. So a filter may hold where the query gives nothing, never the
 //! other way round. That a comparison fails is a filter of its own: `$i/price > 5` fails where a price is no number. An
 //! operand of `and` that is false decides, so that filter also asks for the conditions that can not fail.
 
 mod conditions;
+mod lowered;
 mod steps;
 
 use super::evaluate::asks;
 use super::plan::is_safe;
-use crate::xpath::ast::{Cell, Constant, Expr as Filter, ExprId, Function as Call, PathStart, Query, QueryBuilder};
+use crate::xpath::ast::{Cell, Constant, Expr as Filter, ExprId, PathStart, Query, QueryBuilder};
 use crate::xpath::symbols::Symbols;
 use crate::xquery::ast::{Clause, Expr, Flwor, Function, Part, Slot, Step};
 use foldhash::fast::FixedState;
@@ -20,6 +22,8 @@ use steps::{Start, Steps};
 /// A query with more filters, or of more cells, is tried on every document.
 const MAX_FILTERS: usize = 16;
 const MAX_CELLS: usize = 2048;
+/// Most conditions of a query that are tried as they are.
+const MAX_LOWERINGS: usize = 128;
 
 /// An expression of the index.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,12 +43,17 @@ impl NecessaryFilter {
 
 /// The filters of a query; `None` if it has to be tried on every document.
 pub fn necessary_filters(query: &Expr, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
-    let mut translator = Translator::new(symbols);
+    // Each condition that is taken as it is may add a filter; with too many, less is asked for.
+    translated(query, symbols, MAX_LOWERINGS).or_else(|| translated(query, symbols, 0))
+}
+
+fn translated(query: &Expr, symbols: &mut Symbols, lowerings: usize) -> Option<Vec<NecessaryFilter>> {
+    let mut translator = Translator { lowerings, ..Translator::new(symbols) };
     translator.asked(query)?;
     let Translator { builder, mut found, .. } = translator;
     // What the query asks for comes before what makes it fail.
     found.reverse();
-    if found.len() > MAX_FILTERS || builder.cells.len() > MAX_CELLS {
+    if builder.cells.len() > MAX_CELLS {
         return None;
     }
     let mut filters: Vec<NecessaryFilter> = Vec::with_capacity(found.len());
@@ -52,12 +61,15 @@ pub fn necessary_filters(query: &Expr, symbols: &mut Symbols) -> Option<Vec<Nece
         if !filters.contains(&filter) {
             filters.push(filter);
         }
+        if filters.len() > MAX_FILTERS {
+            return None;
+        }
     }
     Some(filters)
 }
 
 /// A filter of nodes: where it does not hold, one of these conditions is false, so that it does not matter whether others
-/// fail. `None` if nothing can be said.
+/// fail. It has only the functions of XPath 1.0. `None` if nothing can be said.
 ///
 /// `conditions` are predicates of the nodes. With `rest`, they are bound to this variable, and the clauses that follow are
 /// looked at as well.
@@ -66,7 +78,7 @@ pub fn item_filter(
     rest: Option<(Slot, &[Clause])>,
     symbols: &mut Symbols,
 ) -> Option<NecessaryFilter> {
-    let mut translator = Translator::new(symbols);
+    let mut translator = Translator { has_core_functions_only: true, ..Translator::new(symbols) };
     let mut asked: Vec<ExprId> =
         conditions.iter().filter_map(|condition| translator.doubtless(condition, Scope::Predicate)).collect();
     if let Some((slot, clauses)) = rest {
@@ -128,6 +140,8 @@ enum Scope {
     Document,
     /// The context is what this variable is bound to.
     Variable(Slot),
+    /// The same inside of a predicate, whose own context can not be said.
+    Inner(Slot),
     /// The context is the node that a predicate is asked of.
     Predicate,
 }
@@ -154,6 +168,9 @@ struct Translator<'e, 's> {
     /// What makes the expression fail that is translated.
     faults: Vec<ExprId>,
     found: Vec<ExprId>,
+    /// How many more conditions may be tried as they are.
+    lowerings: usize,
+    has_core_functions_only: bool,
 }
 
 impl<'e, 's> Translator<'e, 's> {
@@ -165,6 +182,8 @@ impl<'e, 's> Translator<'e, 's> {
             scope: Scope::Document,
             faults: Vec::new(),
             found: Vec::new(),
+            lowerings: 0,
+            has_core_functions_only: false,
         }
     }
 
@@ -383,14 +402,9 @@ impl<'e, 's> Translator<'e, 's> {
             }
             Expr::Call(_, members) | Expr::Sequence(members) => first(members),
             Expr::Quantified { bindings, .. } => bindings.iter().find_map(|(_, sequence)| self.variable_of(sequence)),
-            Expr::Filter(primary, _) => self.variable_of(primary),
+            Expr::Filter(a, _) | Expr::Map(a, _) | Expr::Negate(a) | Expr::Typed(_, a, _) => self.variable_of(a),
             _ => None,
         }
-    }
-
-    fn call(&mut self, function: Call, arguments: &[ExprId]) -> ExprId {
-        let arguments = self.builder.list(arguments);
-        self.builder.expr(Filter::Call(function, arguments))
     }
 }
 

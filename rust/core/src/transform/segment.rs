@@ -5,8 +5,10 @@ use super::necessary::{NecessaryFilter, necessary_filters};
 use super::plan::{
     Compiled, ConditionId, ConditionKind, Constant, Operators, Piece, Rest, StreamId, compile, is_plain, listed,
 };
+use super::program::Program;
 use super::results::Pool;
 use super::walk::PathAutomaton;
+use super::warning::warning;
 use crate::document::Document;
 use crate::population::{self, CapacityError, SnapshotSegment};
 use crate::schema::Schema;
@@ -75,7 +77,7 @@ pub struct Plan {
     /// Streams whose nodes its groups list.
     pub lists: Box<[StreamId]>,
     /// The query, where the strategy evaluates it as it is.
-    pub module: Option<Arc<Module>>,
+    pub program: Option<Box<Program>>,
     /// The subscriptions.
     pub subscribers: SmallVec<[SubscriberId; 4]>,
     /// How many of them are told of empty results.
@@ -196,6 +198,8 @@ pub struct Segment {
     plan_numbers: HashTable<PlanId>,
     subscribers: Vec<Subscriber>,
     by_id: HashTable<SubscriberId>,
+    /// Of the few subscriptions that have one.
+    warnings: HashMap<SubscriberId, Box<str>, FixedState>,
     hasher: FixedState,
     /// Namespaces and stream of the last registration.
     last: (Namespaces, Option<Arc<str>>),
@@ -227,6 +231,7 @@ impl Segment {
             plan_numbers: HashTable::new(),
             subscribers: Vec::new(),
             by_id: HashTable::new(),
+            warnings: HashMap::default(),
             hasher: FixedState::default(),
             last: Default::default(),
             new_filters: CandidatesBuilder::default(),
@@ -282,6 +287,11 @@ impl Segment {
         &self.subscribers[id as usize]
     }
 
+    /// The [`warning`] about a subscription's query, if there is one.
+    pub fn warning_of(&self, id: SubscriberId) -> Option<&str> {
+        self.warnings.get(&id).map(|warning| &**warning)
+    }
+
     /// The path automaton.
     pub fn automaton(&self) -> &PathAutomaton {
         &self.automaton
@@ -332,9 +342,13 @@ impl Segment {
         let Registration { id, query, namespaces, stream, notify_empty, module } = registration;
         let (namespaces, stream) = self.shared(namespaces, stream);
         let compiled = compile(&module, &mut self.operators);
-        let plan = self.plan_of(compiled, module);
+        let plan = self.plan_of(compiled, &module);
         let subscriber = Subscriber { id, query, namespaces, stream, notify_empty, plan };
         let number = self.place(subscriber);
+        match warning(&module) {
+            Some(warning) => self.warnings.insert(number, warning.into()),
+            None => self.warnings.remove(&number),
+        };
         let plan_entry = &mut self.plans[plan as usize];
         plan_entry.subscribers.push(number);
         if notify_empty {
@@ -382,7 +396,7 @@ impl Segment {
     }
 
     /// The plan of a compiled query, known or new.
-    fn plan_of(&mut self, compiled: Compiled, module: Module) -> PlanId {
+    fn plan_of(&mut self, compiled: Compiled, module: &Module) -> PlanId {
         let Compiled { piece, is_selecting, rest } = compiled;
         let hash = self.hasher.hash_one(&piece);
         if let Some(plan) = self.plan_numbers.find(hash, |plan| self.plans[*plan as usize].piece == piece) {
@@ -404,7 +418,7 @@ impl Segment {
             is_plain: is_plain(&piece, &self.operators),
             piece,
             is_selecting,
-            module: as_it_is.then(|| Arc::new(module)),
+            program: as_it_is.then(|| Box::new(Program::new(&module.body, module.slots, &mut self.operators.symbols))),
             subscribers: SmallVec::new(),
             told_empty: 0,
         });

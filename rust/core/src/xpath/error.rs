@@ -19,6 +19,8 @@ pub enum XPathErrorKind {
     Variable,
     /// Syntax of a later XPath version.
     NotXPath1,
+    /// XPath 3.1, but not of the subset `xpath3`.
+    Unsupported,
     /// Larger or deeper than the limits allow.
     Limit,
 }
@@ -34,6 +36,7 @@ impl XPathErrorKind {
             XPathErrorKind::Type => "type",
             XPathErrorKind::Variable => "variable",
             XPathErrorKind::NotXPath1 => "not_xpath_1",
+            XPathErrorKind::Unsupported => "unsupported",
             XPathErrorKind::Limit => "limit",
         }
     }

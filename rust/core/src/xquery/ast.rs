@@ -5,6 +5,7 @@
 //! in white space, prefixes of names or variable names are equal expressions, which is how identical plans are found.
 //! Nesting is bounded by the parser, so recursion over expressions is safe.
 
+pub use crate::library::{ArithmeticOp, Function, SequenceType};
 pub use crate::xpath::ast::{Axis, CompareOp};
 use rust_decimal::Decimal;
 use std::hash::{Hash, Hasher};
@@ -69,21 +70,17 @@ pub enum Comparison {
     After,
 }
 
-/// Arithmetic operators.
+/// Operators whose right operand is a type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum ArithmeticOp {
-    /// `+`
-    Add,
-    /// `-`
-    Subtract,
-    /// `*`
-    Multiply,
-    /// `div`
-    Divide,
-    /// `idiv`
-    IntegerDivide,
-    /// `mod`
-    Modulo,
+pub enum TypeOp {
+    /// `cast as`, and constructor functions: `xs:date(a)` is `a cast as xs:date?`.
+    Cast,
+    /// `castable as`
+    Castable,
+    /// `instance of`
+    InstanceOf,
+    /// `treat as`
+    Treat,
 }
 
 /// Operators on node sequences; the result is in document order without duplicates.
@@ -176,13 +173,20 @@ pub enum Clause {
 
 /// One key of `order by`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct OrderKey {
+pub struct OrderKey<K = Expr> {
     /// The key.
-    pub key: Expr,
+    pub key: K,
     /// `descending`
     pub descending: bool,
     /// `empty greatest` (the default is least).
     pub empty_greatest: bool,
+}
+
+impl OrderKey {
+    /// The same order by another form of the key.
+    pub fn with<K>(&self, key: K) -> OrderKey<K> {
+        OrderKey { key, descending: self.descending, empty_greatest: self.empty_greatest }
+    }
 }
 
 /// A FLWOR expression.
@@ -260,11 +264,15 @@ pub enum Expr {
     Range(Box<Expr>, Box<Expr>),
     /// `union`, `intersect`, `except`
     Combine(SetOp, Box<Expr>, Box<Expr>),
+    /// `a ! b`
+    Map(Box<Expr>, Box<Expr>),
+    /// `a cast as type` and the like; the type of a cast is one atomic type, perhaps optional.
+    Typed(TypeOp, Box<Expr>, SequenceType),
     /// A path.
     Path(Box<Path>),
     /// `primary[predicate]…`
     Filter(Box<Expr>, Vec<Expr>),
-    /// A function call; the parser has checked the number of arguments.
+    /// A function call, also `a => f()` and `a || b`; the parser has checked the number of arguments.
     Call(Function, Vec<Expr>),
     /// An element constructor.
     Element(Box<ElementConstructor>),
@@ -313,87 +321,6 @@ impl Hash for ExactName {
     }
 }
 
-/// In the table below: no greatest number of arguments.
-const MANY: usize = 255;
-
-macro_rules! functions {
-    ($($(#[$meta:meta])* $item:ident = $name:literal, $least:literal ..= $most:tt;)*) => {
-        /// The function library.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub enum Function { $($(#[$meta])* #[doc = concat!("`", $name, "`")] $item),* }
-
-        impl Function {
-            /// All of them.
-            pub const ALL: &[Function] = &[$(Function::$item),*];
-
-            /// Its name, with `xs:` where it is a constructor function.
-            pub fn name(self) -> &'static str {
-                match self { $(Function::$item => $name),* }
-            }
-
-            /// Least and greatest number of arguments (`usize::MAX` for any number).
-            pub fn arity(self) -> (usize, usize) {
-                let (least, most) = match self { $(Function::$item => ($least, $most)),* };
-                (least, if most == MANY { usize::MAX } else { most })
-            }
-        }
-    };
-}
-
-functions! {
-    Abs = "abs", 1..=1;
-    Avg = "avg", 1..=1;
-    Boolean = "boolean", 1..=1;
-    Ceiling = "ceiling", 1..=1;
-    Compare = "compare", 2..=2;
-    Concat = "concat", 2..=MANY;
-    Contains = "contains", 2..=2;
-    Count = "count", 1..=1;
-    Data = "data", 1..=1;
-    DistinctValues = "distinct-values", 1..=1;
-    Empty = "empty", 1..=1;
-    EndsWith = "ends-with", 2..=2;
-    ExactlyOne = "exactly-one", 1..=1;
-    Exists = "exists", 1..=1;
-    False = "false", 0..=0;
-    Floor = "floor", 1..=1;
-    IndexOf = "index-of", 2..=2;
-    Last = "last", 0..=0;
-    LocalName = "local-name", 0..=1;
-    LowerCase = "lower-case", 1..=1;
-    Max = "max", 1..=1;
-    Min = "min", 1..=1;
-    Name = "name", 0..=1;
-    NamespaceUri = "namespace-uri", 0..=1;
-    NormalizeSpace = "normalize-space", 0..=1;
-    Not = "not", 1..=1;
-    Number = "number", 0..=1;
-    OneOrMore = "one-or-more", 1..=1;
-    Position = "position", 0..=0;
-    Reverse = "reverse", 1..=1;
-    Root = "root", 0..=1;
-    Round = "round", 1..=1;
-    StartsWith = "starts-with", 2..=2;
-    String = "string", 0..=1;
-    StringJoin = "string-join", 2..=2;
-    StringLength = "string-length", 0..=1;
-    Subsequence = "subsequence", 2..=3;
-    Substring = "substring", 2..=3;
-    SubstringAfter = "substring-after", 2..=2;
-    SubstringBefore = "substring-before", 2..=2;
-    Sum = "sum", 1..=2;
-    Translate = "translate", 3..=3;
-    True = "true", 0..=0;
-    Unordered = "unordered", 1..=1;
-    UpperCase = "upper-case", 1..=1;
-    XsBoolean = "xs:boolean", 1..=1;
-    XsDecimal = "xs:decimal", 1..=1;
-    XsDouble = "xs:double", 1..=1;
-    XsInteger = "xs:integer", 1..=1;
-    XsString = "xs:string", 1..=1;
-    ZeroOrOne = "zero-or-one", 1..=1;
-}
-
 /// A parsed query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Module {
@@ -401,4 +328,6 @@ pub struct Module {
     pub body: Expr,
     /// How many variables it binds.
     pub slots: Slot,
+    /// The URI in its calls of `doc()`, if it also reads the context document: they are the same document.
+    pub second_document: Option<Box<str>>,
 }

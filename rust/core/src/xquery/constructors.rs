@@ -21,6 +21,7 @@ type RawAttribute<'t> = (&'t str, &'t str, usize, Vec<Part>);
 impl<'t> Parser<'t> {
     /// What begins with `<`.
     pub(super) fn direct_constructor(&mut self) -> Parsed<Expr> {
+        self.only_in_xquery("constructors", self.at)?;
         if self.rest().starts_with("<!--") {
             return self.direct_comment();
         }
@@ -360,6 +361,9 @@ impl<'t> Parser<'t> {
         let name = if self.peek_name().is_empty() { None } else { Some(self.qname("a name")?) };
         self.skip();
         let is_braced = self.byte(0) == b'{';
+        if is_braced && !matches!(word, "map" | "array") {
+            self.only_in_xquery(&format!("{word} {{…}}"), start)?;
+        }
         match (word, name) {
             _ if !is_braced => {
                 self.at = start;

@@ -31,7 +31,7 @@ pub(crate) fn parse_constructor<'t>(
     let (_, first) = read(text, start, context, &[])?;
     let names: Vec<Name> = first.free.iter().map(|(name, _)| name.clone()).collect();
     let (body, second) = read(text, start, context, &names)?;
-    let module = Module { body, slots: second.constructed.len() as Slot };
+    let module = Module { body, slots: second.constructed.len() as Slot, second_document: None };
     let variables = first.free.into_iter().map(|(name, offset)| (name.local, offset)).collect();
     Ok(Constructor { module, end: second.at, variables })
 }
@@ -79,7 +79,8 @@ impl Parser<'_> {
     }
 
     /// Refuses to use the context item where nothing has chosen one: a join has no document of its own.
-    pub(super) fn check_focus(&self, what: &str, offset: usize) -> Parsed<()> {
+    pub(super) fn check_focus(&mut self, what: &str, offset: usize) -> Parsed<()> {
+        self.reads_context |= !self.has_focus;
         if self.has_focus { Ok(()) } else { self.refuse_in_join(what, offset) }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::ast::{Double, Expr, Literal};
 use super::error::XQueryErrorKind;
-use super::parser::{Parsed, Parser};
+use super::parser::{Dialect, Parsed, Parser};
 use crate::document::chars::{character_reference, predefined};
 use std::borrow::Cow;
 
@@ -25,12 +25,15 @@ impl<'t> Parser<'t> {
         let start = self.at;
         self.at += 1;
         let mut value = String::new();
+        // In XPath a literal stands for its characters as they are.
+        let is_xquery = self.dialect == Dialect::XQuery;
+        let reference = if is_xquery { b'&' } else { quote };
         loop {
             let rest = self.rest();
-            let Some(stop) = memchr::memchr2(quote, b'&', rest.as_bytes()) else {
+            let Some(stop) = memchr::memchr2(quote, reference, rest.as_bytes()) else {
                 return Err(self.error_at(XQueryErrorKind::Syntax, "this string literal does not end", start));
             };
-            value.push_str(&line_ends(&rest[..stop]));
+            value.push_str(&if is_xquery { line_ends(&rest[..stop]) } else { Cow::Borrowed(&rest[..stop]) });
             self.at += stop;
             if self.byte(0) == b'&' {
                 value.push(self.reference()?);

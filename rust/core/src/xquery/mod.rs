@@ -1,11 +1,17 @@
-//! XQuery: the parser of the subset that transformations are written in (docs/reference/xquery.md).
+//! XQuery: the parser of the subset that transformations are written in (docs/reference/xquery.md), and of
+//! the subset of XPath 3.1 that `xpath3` filters are written in (docs/reference/xpath3.md).
 
 pub mod ast;
+pub(crate) mod calls;
 mod constructors;
 pub mod error;
 mod expressions;
+pub mod filter;
 pub(crate) mod joined;
 mod literals;
+pub(crate) mod lower;
+mod operators;
 pub mod parser;
 mod paths;
 mod prolog;
+mod types;

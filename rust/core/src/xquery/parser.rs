@@ -3,7 +3,8 @@
 //! XQuery has no tokens that could be told apart without knowing what is being read (names are keywords in some places,
 //! constructors have rules of their own), so the parser reads characters.
 
-use super::ast::{Expr, Module, Name, Slot};
+use super::ast::{Expr, Module, Name, Slot, Step, TypeOp};
+use super::calls::passes_on;
 use super::error::{XQueryError, XQueryErrorKind};
 use crate::document::XML_URI;
 use crate::document::chars::{find_forbidden, name_run};
@@ -41,24 +42,7 @@ const MOST_IN_SCOPE: usize = 1000;
 /// # Errors
 /// If the text is no query of the subset, or exceeds the limits.
 pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<Module, XQueryError> {
-    let mut parser = Parser::new(text, context);
-    if text.len() > context.limits.length_bytes {
-        let message =
-            format!("the query has {} bytes, more than query_bytes = {}", text.len(), context.limits.length_bytes);
-        return Err(parser.error_at(XQueryErrorKind::Limit, message, 0));
-    }
-    // What is written into results has to be XML.
-    if let Some((offset, found)) = find_forbidden(text) {
-        let message = format!("the character {found:?} is none of XML");
-        return Err(parser.error_at(XQueryErrorKind::Syntax, message, offset));
-    }
-    parser.prolog()?;
-    let body = parser.expression()?;
-    parser.skip();
-    if parser.at < text.len() {
-        return Err(parser.unexpected("the end of the query or an operator"));
-    }
-    Ok(Module { body, slots: parser.constructed.len() as Slot })
+    Parser::new(text, context).module()
 }
 
 /// The end of the comment that begins at `start`, if it has one; comments nest.
@@ -82,11 +66,21 @@ pub(crate) fn comment_end(text: &str, start: usize) -> Option<usize> {
     Some(at)
 }
 
+/// The language that is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    XQuery,
+    XPath3,
+}
+
 /// A text being parsed.
 pub(super) struct Parser<'t> {
     pub(super) text: &'t str,
     pub(super) at: usize,
-    limits: QueryLimits,
+    pub(super) dialect: Dialect,
+    /// Whether the prefixes of name tests need no binding.
+    pub(super) ignore_namespaces: bool,
+    pub(super) limits: QueryLimits,
     pub(super) depth: usize,
     /// The deepest level of the tree that the expression being read has so far, counted like `depth`.
     pub(super) reach: usize,
@@ -101,6 +95,8 @@ pub(super) struct Parser<'t> {
     pub(super) in_constructed: bool,
     /// The URI that the query calls its document.
     pub(super) document_uri: Option<String>,
+    /// Whether the query reads the document in another way than by that URI.
+    pub(super) reads_context: bool,
     pub(super) preserve_space: bool,
     pub(super) empty_greatest: bool,
     /// Whether the text has namespace declarations in constructors, or what looks like them.
@@ -121,6 +117,8 @@ impl<'t> Parser<'t> {
         Parser {
             text,
             at: 0,
+            dialect: Dialect::XQuery,
+            ignore_namespaces: false,
             limits: context.limits,
             depth: 0,
             reach: 0,
@@ -130,6 +128,7 @@ impl<'t> Parser<'t> {
             constructed: Vec::new(),
             in_constructed: false,
             document_uri: None,
+            reads_context: false,
             preserve_space: false,
             empty_greatest: false,
             has_declarations: text.contains("xmlns"),
@@ -138,6 +137,29 @@ impl<'t> Parser<'t> {
             has_focus: false,
             free: Vec::new(),
         }
+    }
+
+    /// Reads the whole text.
+    pub(super) fn module(mut self) -> Parsed<Module> {
+        let text = self.text;
+        if text.len() > self.limits.length_bytes {
+            let message =
+                format!("the query has {} bytes, more than query_bytes = {}", text.len(), self.limits.length_bytes);
+            return Err(self.error_at(XQueryErrorKind::Limit, message, 0));
+        }
+        // What is written into results has to be XML.
+        if let Some((offset, found)) = find_forbidden(text) {
+            let message = format!("the character {found:?} is none of XML");
+            return Err(self.error_at(XQueryErrorKind::Syntax, message, offset));
+        }
+        self.prolog()?;
+        let body = self.expression()?;
+        self.skip();
+        if self.at < text.len() {
+            return Err(self.unexpected("the end of the query or an operator"));
+        }
+        let second_document = self.document_uri.filter(|_| self.reads_context).map(Into::into);
+        Ok(Module { body, slots: self.constructed.len() as Slot, second_document })
     }
 
     /// A parser that looks ahead from here for namespace declarations alone; it knows no names and takes all.
@@ -162,8 +184,20 @@ impl<'t> Parser<'t> {
     }
 
     pub(super) fn unsupported(&self, feature: &str, offset: usize) -> XQueryError {
-        let message = format!("{feature}: not in the subset of XQuery that is available (docs/reference/xquery.md)");
-        self.error_at(XQueryErrorKind::Unsupported, message, offset)
+        let subset = match self.dialect {
+            Dialect::XQuery => "the subset of XQuery that is available (docs/reference/xquery.md)",
+            Dialect::XPath3 => "xpath3, the subset of XPath 3.1 that is available (docs/reference/xpath3.md)",
+        };
+        self.error_at(XQueryErrorKind::Unsupported, format!("{feature}: not in {subset}"), offset)
+    }
+
+    /// Refuses in `xpath3` what only XQuery has.
+    pub(super) fn only_in_xquery(&self, feature: &str, offset: usize) -> Parsed<()> {
+        if self.dialect == Dialect::XQuery {
+            return Ok(());
+        }
+        let message = format!("{feature}: XQuery, not xpath3 (docs/reference/xpath3.md)");
+        Err(self.error_at(XQueryErrorKind::Unsupported, message, offset))
     }
 
     /// The error for what is at the current place.
@@ -201,6 +235,11 @@ impl<'t> Parser<'t> {
     pub(super) fn deepen(&mut self, levels: usize) -> Parsed<()> {
         self.reach += levels;
         self.check_depth(self.reach)
+    }
+
+    /// In `xpath3`, what was read nests `levels` deeper as cells than as text.
+    pub(super) fn deepen_cells(&mut self, levels: usize) -> Parsed<()> {
+        if self.dialect == Dialect::XPath3 { self.deepen(levels) } else { Ok(()) }
     }
 
     fn check_depth(&self, depth: usize) -> Parsed<()> {
@@ -323,6 +362,39 @@ impl<'t> Parser<'t> {
         Ok(Name { prefix: prefix.into(), uri: uri.into(), local: local.into() })
     }
 
+    /// The URI of `Q{uri}`, if that comes next.
+    pub(super) fn braced_uri(&mut self) -> Parsed<Option<String>> {
+        if !self.rest().starts_with("Q{") {
+            return Ok(None);
+        }
+        let start = self.at;
+        self.at += 2;
+        let mut uri = String::new();
+        loop {
+            match self.rest().chars().next() {
+                Some('}') => break,
+                None | Some('{') => return Err(self.error_at(XQueryErrorKind::Syntax, "this Q{ does not end", start)),
+                Some('&') if self.dialect == Dialect::XQuery => uri.push(self.reference()?),
+                Some(other) => {
+                    uri.push(other);
+                    self.at += other.len_utf8();
+                }
+            }
+        }
+        self.at += 1;
+        Ok(Some(uri.split_ascii_whitespace().collect::<Vec<_>>().join(" ")))
+    }
+
+    /// `Q{uri}local`, or a name whose prefix is resolved as by [`Self::resolve`].
+    pub(super) fn expanded_name(&mut self, what: &str, is_element: bool) -> Parsed<Name> {
+        let offset = self.at;
+        if let Some(uri) = self.braced_uri()? {
+            return Ok(Name { prefix: "".into(), uri: uri.into(), local: self.ncname("a local name")?.into() });
+        }
+        let name = self.qname(what)?;
+        self.resolve(name, is_element, offset)
+    }
+
     /// The name of something constructed, which has one namespace.
     pub(super) fn made_name(&self, name: (&str, &str), is_element: bool, offset: usize) -> Parsed<Name> {
         let resolved = self.resolve(name, is_element, offset)?;
@@ -342,9 +414,7 @@ impl<'t> Parser<'t> {
     pub(super) fn variable_name(&mut self) -> Parsed<Name> {
         self.expect("$")?;
         self.skip();
-        let offset = self.at;
-        let name = self.qname("the name of a variable")?;
-        self.resolve(name, false, offset)
+        self.expanded_name("the name of a variable", false)
     }
 
     /// Brings a variable into scope.
@@ -367,29 +437,29 @@ impl<'t> Parser<'t> {
 
     /// Whether an expression may give constructed nodes.
     pub(super) fn may_construct(&self, expr: &Expr) -> bool {
-        use super::ast::{Function, Step};
+        self.constructs(expr, self.in_constructed)
+    }
+
+    /// The same where the context item may be a constructed node, or may not.
+    fn constructs(&self, expr: &Expr, in_constructed: bool) -> bool {
+        let may = |expr: &Expr| self.constructs(expr, in_constructed);
         match expr {
             Expr::Element(_)
             | Expr::ComputedAttribute(..)
             | Expr::ComputedText(_)
             | Expr::Comment(_)
             | Expr::ProcessingInstruction(..) => true,
-            Expr::Context => self.in_constructed,
+            Expr::Context => in_constructed,
             Expr::Variable(slot) => self.constructed.get(*slot as usize).is_some_and(|is_constructed| *is_constructed),
-            Expr::Sequence(members) => members.iter().any(|member| self.may_construct(member)),
-            Expr::Flwor(flwor) => self.may_construct(&flwor.result),
-            Expr::If(_, yes, no) => self.may_construct(yes) || self.may_construct(no),
-            Expr::Filter(primary, _) => self.may_construct(primary),
-            Expr::Path(path) => matches!(path.steps.last(), Some(Step::Expr(expr)) if self.may_construct(expr)),
-            Expr::Call(
-                Function::ExactlyOne
-                | Function::OneOrMore
-                | Function::Reverse
-                | Function::Subsequence
-                | Function::Unordered
-                | Function::ZeroOrOne,
-                arguments,
-            ) => arguments.iter().any(|argument| self.may_construct(argument)),
+            Expr::Sequence(members) => members.iter().any(may),
+            Expr::Flwor(flwor) => may(&flwor.result),
+            Expr::If(_, yes, no) => may(yes) || may(no),
+            Expr::Filter(primary, _) | Expr::Typed(TypeOp::Treat, primary, _) => may(primary),
+            Expr::Map(items, each) => self.constructs(each, may(items)),
+            Expr::Path(path) => matches!(path.steps.last(), Some(Step::Expr(expr)) if may(expr)),
+            Expr::Call(function, arguments) => {
+                arguments.iter().enumerate().any(|(at, argument)| passes_on(*function, at) && may(argument))
+            }
             _ => false,
         }
     }

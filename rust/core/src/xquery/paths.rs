@@ -1,9 +1,9 @@
 //! Paths, steps and primary expressions (XQuery 1.0 §3.1, §3.2).
 
-use super::ast::{Axis, Expr, Function, NodeTest, Step};
+use super::ast::{Axis, Expr, Name, NodeTest, Step};
 use super::error::XQueryErrorKind;
 use super::joined::leaves_subtree;
-use super::parser::{FN_URI, Parsed, Parser, XS_URI};
+use super::parser::{Dialect, Parsed, Parser};
 use crate::xpath::parser::steps::axis_named;
 
 /// What one step of a path is.
@@ -11,74 +11,6 @@ enum StepKind {
     Axis(Axis, NodeTest, Vec<Expr>),
     Expr(Expr),
 }
-
-/// Functions of XQuery 1.0 that are not in the subset.
-const OTHER_FUNCTIONS: &[&str] = &[
-    "adjust-date-to-timezone",
-    "adjust-dateTime-to-timezone",
-    "adjust-time-to-timezone",
-    "base-uri",
-    "codepoint-equal",
-    "codepoints-to-string",
-    "collection",
-    "current-date",
-    "current-dateTime",
-    "current-time",
-    "dateTime",
-    "day-from-date",
-    "day-from-dateTime",
-    "days-from-duration",
-    "deep-equal",
-    "default-collation",
-    "doc-available",
-    "document-uri",
-    "encode-for-uri",
-    "error",
-    "escape-html-uri",
-    "hours-from-dateTime",
-    "hours-from-duration",
-    "hours-from-time",
-    "id",
-    "idref",
-    "implicit-timezone",
-    "in-scope-prefixes",
-    "insert-before",
-    "iri-to-uri",
-    "lang",
-    "local-name-from-QName",
-    "matches",
-    "minutes-from-dateTime",
-    "minutes-from-duration",
-    "minutes-from-time",
-    "month-from-date",
-    "month-from-dateTime",
-    "months-from-duration",
-    "namespace-uri-for-prefix",
-    "namespace-uri-from-QName",
-    "nilled",
-    "node-name",
-    "normalize-unicode",
-    "prefix-from-QName",
-    "QName",
-    "remove",
-    "replace",
-    "resolve-QName",
-    "resolve-uri",
-    "round-half-to-even",
-    "seconds-from-dateTime",
-    "seconds-from-duration",
-    "seconds-from-time",
-    "static-base-uri",
-    "string-to-codepoints",
-    "timezone-from-date",
-    "timezone-from-dateTime",
-    "timezone-from-time",
-    "tokenize",
-    "trace",
-    "year-from-date",
-    "year-from-dateTime",
-    "years-from-duration",
-];
 
 fn any_descendant() -> Step {
     Step::Axis { axis: Axis::DescendantOrSelf, test: NodeTest::Node, predicates: Vec::new() }
@@ -92,6 +24,7 @@ impl<'t> Parser<'t> {
         let mut start = Expr::Root;
         if self.byte(0) == b'/' {
             self.refuse_in_join("a path from the document", start_offset)?;
+            self.reads_context |= !self.has_focus;
             self.refuse_constructed(&Expr::Context, start_offset)?;
         }
         if self.rest().starts_with("//") {
@@ -128,13 +61,18 @@ impl<'t> Parser<'t> {
             }
         }
         // Steps see nodes of the document, whatever is around.
-        let around = std::mem::replace(&mut self.in_constructed, false);
+        self.focused(false, |parser| parser.more_steps(&mut steps))?;
+        Ok(Self::path_of(start, steps))
+    }
+
+    /// Reads what has a context item of its own, which may be a constructed node or not.
+    pub(super) fn focused<T>(&mut self, in_constructed: bool, read: impl FnOnce(&mut Self) -> T) -> T {
+        let around = std::mem::replace(&mut self.in_constructed, in_constructed);
         let had_focus = std::mem::replace(&mut self.has_focus, true);
-        let read = self.more_steps(&mut steps);
+        let outcome = read(self);
         self.in_constructed = around;
         self.has_focus = had_focus;
-        read?;
-        Ok(Self::path_of(start, steps))
+        outcome
     }
 
     fn more_steps(&mut self, steps: &mut Vec<Step>) -> Parsed<()> {
@@ -149,6 +87,9 @@ impl<'t> Parser<'t> {
                 self.deepen(1)?;
             }
             self.reach = self.reach.max(reach);
+            if matches!(&step, StepKind::Expr(expr) if *expr != Expr::Context) {
+                self.deepen_cells(2)?;
+            }
             match step {
                 StepKind::Axis(axis, test, predicates) => steps.push(Step::Axis { axis, test, predicates }),
                 StepKind::Expr(Expr::Context) => {
@@ -175,6 +116,7 @@ impl<'t> Parser<'t> {
     fn begins_step(&self) -> bool {
         match self.byte(0) {
             b'@' | b'.' | b'*' | b'$' | b'(' | b'"' | b'\'' | b'0'..=b'9' => true,
+            b'<' if self.dialect == Dialect::XPath3 => false,
             b'<' => self.byte(1).is_ascii_alphabetic() || matches!(self.byte(1), b'_' | b'!' | b'?'),
             _ => !self.peek_name().is_empty(),
         }
@@ -183,12 +125,7 @@ impl<'t> Parser<'t> {
     fn predicates(&mut self, in_constructed: bool) -> Parsed<Vec<Expr>> {
         let mut predicates = Vec::new();
         while self.take("[") {
-            let around = std::mem::replace(&mut self.in_constructed, in_constructed);
-            let had_focus = std::mem::replace(&mut self.has_focus, true);
-            let predicate = self.expression();
-            self.in_constructed = around;
-            self.has_focus = had_focus;
-            predicates.push(predicate?);
+            predicates.push(self.focused(in_constructed, Self::expression)?);
             self.expect("]")?;
             self.node()?;
         }
@@ -239,6 +176,7 @@ impl<'t> Parser<'t> {
                     | "document-node"
                     | "schema-element"
                     | "schema-attribute"
+                    | "namespace-node"
             );
             let is_call = self.byte(0) == b'(' && self.byte(1) != b':';
             self.at = start;
@@ -287,7 +225,16 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn node_test(&mut self, axis: Axis) -> Parsed<NodeTest> {
+    /// The name in a node test.
+    fn tested_name(&mut self, is_element: bool) -> Parsed<Name> {
+        if self.ignore_namespaces && !self.rest().starts_with("Q{") {
+            let (prefix, local) = self.qname("a name")?;
+            return Ok(Name { prefix: prefix.into(), uri: "".into(), local: local.into() });
+        }
+        self.expanded_name("a name", is_element)
+    }
+
+    pub(super) fn node_test(&mut self, axis: Axis) -> Parsed<NodeTest> {
         let is_element = axis != Axis::Attribute;
         let start = self.at;
         if self.byte(0) == b'*' {
@@ -298,10 +245,19 @@ impl<'t> Parser<'t> {
             }
             return Ok(NodeTest::Any);
         }
+        if let Some(uri) = self.braced_uri()? {
+            if self.byte(0) == b'*' {
+                self.at += 1;
+                return Ok(NodeTest::Namespace(uri.into()));
+            }
+            self.at = start;
+            return Ok(NodeTest::Name(self.tested_name(is_element)?));
+        }
         let word = self.ncname("a step")?;
         if self.rest().starts_with(":*") {
             self.at += 2;
-            return Ok(NodeTest::Namespace(self.bound(word, start)?.into()));
+            let uri = if self.ignore_namespaces { "" } else { self.bound(word, start)? };
+            return Ok(NodeTest::Namespace(uri.into()));
         }
         let after = self.at;
         self.skip();
@@ -329,10 +285,7 @@ impl<'t> Parser<'t> {
                             self.at += 1;
                             None
                         }
-                        _ => {
-                            let name = self.qname("a name")?;
-                            Some(self.resolve(name, word == "element", offset)?)
-                        }
+                        _ => Some(self.tested_name(word == "element")?),
                     };
                     self.skip();
                     if self.byte(0) == b',' {
@@ -347,6 +300,7 @@ impl<'t> Parser<'t> {
                     }
                     NodeTest::Document
                 }
+                "namespace-node" => return Err(self.unsupported("namespace nodes", start)),
                 "schema-element" | "schema-attribute" => return Err(self.unsupported("schema types", start)),
                 _ => {
                     self.at = start;
@@ -357,13 +311,12 @@ impl<'t> Parser<'t> {
             return Ok(test);
         }
         self.at = after;
-        let name = if self.byte(0) == b':' && self.byte(1) != b':' && self.byte(1) != b'=' {
+        if self.byte(0) == b':' && self.byte(1) != b':' && self.byte(1) != b'=' {
             self.at += 1;
-            (word, self.ncname("a local name")?)
-        } else {
-            ("", word)
-        };
-        Ok(NodeTest::Name(self.resolve(name, is_element, start)?))
+            self.ncname("a local name")?;
+        }
+        self.at = start;
+        Ok(NodeTest::Name(self.tested_name(is_element)?))
     }
 
     fn primary(&mut self) -> Parsed<Expr> {
@@ -387,7 +340,10 @@ impl<'t> Parser<'t> {
                 match found {
                     Some((_, slot)) => Ok(Expr::Variable(*slot)),
                     None if self.in_join && name.uri.is_empty() => self.free_variable(name, start),
-                    None if &*name.local == "doc" && name.uri.is_empty() => Ok(Expr::Root),
+                    None if &*name.local == "doc" && name.uri.is_empty() && self.dialect == Dialect::XQuery => {
+                        self.reads_context = true;
+                        Ok(Expr::Root)
+                    }
                     None if self.is_scout => Ok(Expr::Root),
                     None => {
                         let message = format!("nothing binds the variable ${}", name.local);
@@ -407,69 +363,11 @@ impl<'t> Parser<'t> {
                 Ok(inner)
             }
             b'<' => self.nested(Self::direct_constructor),
-            b'%' | b'?' | b'[' | b'`' => Err(self.unsupported("syntax of a later XQuery", self.at)),
+            b'%' => Err(self.unsupported("annotations", self.at)),
+            b'?' => Err(self.unsupported("lookups and partial function application", self.at)),
+            b'[' => Err(self.unsupported("arrays", self.at)),
+            b'`' => Err(self.unsupported("string constructors", self.at)),
             _ => Err(self.unexpected("an expression")),
         }
-    }
-
-    /// A function call, if one comes next.
-    fn call(&mut self) -> Parsed<Option<Expr>> {
-        let start = self.at;
-        let (prefix, local) = self.qname("a name")?;
-        self.skip();
-        if self.byte(0) == b'#' {
-            return Err(self.unsupported("function items", start));
-        }
-        if self.byte(0) != b'(' || self.byte(1) == b':' {
-            self.at = start;
-            return Ok(None);
-        }
-        let uri: Box<str> = if prefix.is_empty() { FN_URI.into() } else { self.bound(prefix, start)?.into() };
-        if prefix.is_empty() && local == "function" {
-            return Err(self.unsupported("inline functions", start));
-        }
-        if prefix.is_empty() && matches!(local, "if" | "typeswitch" | "item" | "switch") {
-            return Err(self.error_at(XQueryErrorKind::Syntax, format!("{local} is no function"), start));
-        }
-        self.at += 1;
-        if *uri == *FN_URI && matches!(local, "doc" | "document") {
-            return self.document_call(local, start).map(Some);
-        }
-        let wanted = |function: &&Function| match function.name().strip_prefix("xs:") {
-            Some(kind) => *uri == *XS_URI && kind == local,
-            None => *uri == *FN_URI && function.name() == local,
-        };
-        let function = Function::ALL.iter().find(wanted).copied();
-        if function.is_none() && !self.is_scout {
-            if *uri == *XS_URI || (*uri == *FN_URI && OTHER_FUNCTIONS.contains(&local)) {
-                return Err(self.unsupported(&format!("the function {local}()"), start));
-            }
-            let message = format!("there is no function {local}()");
-            return Err(self.error_at(XQueryErrorKind::UnknownFunction, message, start));
-        }
-        let mut arguments = Vec::new();
-        if !self.take(")") {
-            loop {
-                arguments.push(self.nested(Self::single)?);
-                if !self.take(",") {
-                    break;
-                }
-            }
-            self.expect(")")?;
-        }
-        self.node()?;
-        let Some(function) = function else { return Ok(Some(Expr::Sequence(arguments))) };
-        let (least, most) = function.arity();
-        if arguments.len() < least || arguments.len() > most {
-            let needed = match (least, most) {
-                (least, most) if least == most => format!("{least}"),
-                (least, usize::MAX) => format!("{least} or more"),
-                (least, most) => format!("{least} to {most}"),
-            };
-            let message = format!("{}() takes {needed} arguments, not {}", function.name(), arguments.len());
-            return Err(self.error_at(XQueryErrorKind::WrongArguments, message, start));
-        }
-        self.check_call(function, &arguments, start)?;
-        Ok(Some(Expr::Call(function, arguments)))
     }
 }

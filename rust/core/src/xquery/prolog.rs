@@ -3,6 +3,7 @@
 use super::error::XQueryErrorKind;
 use super::parser::{Parsed, Parser};
 use crate::document::{XML_URI, XMLNS_URI};
+use crate::xpath::parser::QueryLimits;
 use std::borrow::Cow;
 
 /// What follows `declare`; any other word is an operator, and `declare` a name.
@@ -30,6 +31,7 @@ impl Parser<'_> {
                 self.at = start;
                 return Ok(());
             }
+            self.only_in_xquery("a version declaration", start)?;
             let offset = self.at;
             let version = self.string_literal()?;
             if !matches!(&*version, "1.0" | "3.0" | "3.1") {
@@ -50,6 +52,7 @@ impl Parser<'_> {
             match word {
                 "declare" if DECLARED.contains(&self.peek_name()) => {
                     let what = self.peek_name();
+                    self.only_in_xquery(&format!("declare {what}"), start)?;
                     let first = self.namespaces.len();
                     self.declaration(start)?;
                     let key = match self.namespaces.get(first) {
@@ -95,6 +98,11 @@ impl Parser<'_> {
             "default" if self.keyword("element") => {
                 self.expect_keyword("namespace")?;
                 let uri = self.string_literal()?;
+                // Stored queries were accepted once, and still have to load.
+                if matches!(uri.trim(), XML_URI | XMLNS_URI) && self.limits != QueryLimits::STORED {
+                    let message = format!("{} is reserved and can not be the default element namespace", uri.trim());
+                    return Err(self.error_at(XQueryErrorKind::Syntax, message, start));
+                }
                 self.namespaces.push(("".into(), uri.trim().to_owned().into()));
             }
             "default" if self.keyword("order") => {

@@ -16,7 +16,7 @@ pub(super) fn in_piece(error: XPathError, text: &str, start: usize) -> XsclError
         XPathErrorKind::WrongArguments => XsclErrorKind::WrongArguments,
         XPathErrorKind::Type => XsclErrorKind::Type,
         XPathErrorKind::Variable => XsclErrorKind::Variable,
-        XPathErrorKind::NotXPath1 => XsclErrorKind::Unsupported,
+        XPathErrorKind::NotXPath1 | XPathErrorKind::Unsupported => XsclErrorKind::Unsupported,
         XPathErrorKind::Limit => XsclErrorKind::Limit,
     };
     let message = match error.kind {

@@ -2,12 +2,12 @@
 
 use super::{Execution, Verdict};
 use crate::document::NodeId;
+use crate::library::compare::satisfies;
 use crate::transform::bits::Bits;
-use crate::transform::compare::satisfies;
 use crate::transform::error::TransformError;
-use crate::transform::evaluate::{Focus, Outcome};
-use crate::transform::plan::{ConditionId, ConditionKind, Constant, Residue, StreamId};
-use crate::transform::value::{Item, Sequence};
+use crate::transform::evaluate::Outcome;
+use crate::transform::plan::{ConditionId, ConditionKind, Constant, StreamId};
+use crate::transform::program::Program;
 use crate::xquery::ast::CompareOp;
 use std::ops::Range;
 
@@ -123,10 +123,10 @@ impl<'a> Execution<'a> {
     }
 
     /// Stops the bindings for which the evaluator does not find an expression true.
-    fn judge(&mut self, residue: &'a Residue, base: StreamId, passing: &mut Passing) -> Outcome<()> {
+    fn judge(&mut self, residue: &'a Program, base: StreamId, passing: &mut Passing) -> Outcome<()> {
         for binding in passing.open.clone().iter() {
-            self.bind_levels(base, binding as u32, residue.slots);
-            match self.evaluator.truth(&residue.expr, &Focus::node(0)) {
+            self.bind_levels(base, binding as u32);
+            match self.evaluator.truth(residue) {
                 Ok(true) => {}
                 Ok(false) => {
                     passing.open.remove(binding);
@@ -140,13 +140,12 @@ impl<'a> Execution<'a> {
     }
 
     /// Binds the variables of the levels down to a stream to a binding of it and those above.
-    pub(super) fn bind_levels(&mut self, base: StreamId, binding: u32, slots: u32) {
+    pub(super) fn bind_levels(&mut self, base: StreamId, binding: u32) {
         let mut level = self.operators.stream(base).level;
-        self.evaluator.reserve(slots.max(level + 1));
         let (mut stream, mut binding) = (base, binding);
         loop {
             let node = self.binding_node(stream, binding);
-            self.evaluator.bind(level, Sequence::from_iter([Item::Node(node)]));
+            self.evaluator.bind(level, node);
             match self.operators.stream(stream).parent {
                 Some(parent) => {
                     binding = self.parent_of(stream, binding);

@@ -2,12 +2,12 @@
 
 use super::Execution;
 use super::conditions::Passing;
+use crate::library::{AttributeName, Text};
 use crate::transform::bits::Bits;
 use crate::transform::construct::Builder;
-use crate::transform::evaluate::{Focus, Outcome, Tuple};
+use crate::transform::evaluate::{Outcome, Tuple};
 use crate::transform::plan::{ContentPart, Loop, Piece, StartTag, StreamId, TextPart};
 use crate::transform::segment::Strategy;
-use crate::transform::value::{AttributeName, Item, Sequence, Text};
 use smallvec::SmallVec;
 use std::ops::Range;
 
@@ -55,8 +55,8 @@ impl<'a> Execution<'a> {
                 self.leave(depth);
             }
             Piece::Residue(residue) => {
-                self.bind_current(residue.slots);
-                return self.evaluator.emit(&residue.expr, &Focus::node(0), builder);
+                self.bind_current();
+                return self.evaluator.emit(residue, builder);
             }
         }
         Ok(builder.item_count() > before)
@@ -92,8 +92,8 @@ impl<'a> Execution<'a> {
                     }
                 }
                 TextPart::Residue(residue) => {
-                    self.bind_current(residue.slots);
-                    self.evaluator.join_into(&residue.expr, &Focus::node(0), &mut text)?;
+                    self.bind_current();
+                    self.evaluator.join_into(residue, &mut text)?;
                 }
             }
         }
@@ -158,8 +158,8 @@ impl<'a> Execution<'a> {
         }
         let mut tuples = Vec::with_capacity(count as usize);
         for binding in selected.drain(selected.len() - count as usize..) {
-            self.bind_levels(own.stream, binding, own.order_slots);
-            let keys = self.evaluator.keys(&own.order, &Focus::node(0))?;
+            self.bind_levels(own.stream, binding);
+            let keys = own.order.iter().map(|key| self.evaluator.key(&key.key)).collect::<Outcome<_>>()?;
             tuples.push(Tuple { keys, payload: binding });
         }
         self.evaluator.sort(&own.order, &mut tuples)?;
@@ -213,11 +213,10 @@ impl<'a> Execution<'a> {
     }
 
     /// Binds the variables of the loops around to their current bindings.
-    pub(super) fn bind_current(&mut self, slots: u32) {
-        self.evaluator.reserve(slots.max(self.chain.len() as u32));
+    pub(super) fn bind_current(&mut self) {
         for level in 0..self.chain.len() {
             let node = self.binding_node(self.chain[level], self.positions[level]);
-            self.evaluator.bind(level as u32, Sequence::from_iter([Item::Node(node)]));
+            self.evaluator.bind(level as u32, node);
         }
     }
 }

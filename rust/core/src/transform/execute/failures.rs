@@ -2,11 +2,11 @@
 
 use super::Execution;
 use super::conditions::Passing;
-use crate::transform::compare;
+use crate::document::NodeId;
+use crate::library::{Atomic, compare};
 use crate::transform::error::TransformError;
-use crate::transform::evaluate::{Focus, Outcome, several};
+use crate::transform::evaluate::{Outcome, several};
 use crate::transform::plan::{ConditionId, ConditionKind, Constant, Loop, StreamId};
-use crate::transform::value::{Atomic, Item};
 
 impl<'a> Execution<'a> {
     /// The error of a loop that has bindings at which its conditions fail, while none of them is false.
@@ -38,19 +38,19 @@ impl<'a> Execution<'a> {
             ConditionKind::Not(inner) => self.judge_one(*inner, binding),
             ConditionKind::Lifted(inner) => self.judge_one(*inner, self.parent_of(condition.base, binding)),
             ConditionKind::Residue(residue) => {
-                self.bind_levels(condition.base, binding, residue.slots);
-                self.evaluator.truth(&residue.expr, &Focus::node(0)).map(|_| ())
+                self.bind_levels(condition.base, binding);
+                self.evaluator.truth(residue).map(|_| ())
             }
             ConditionKind::Compare(stream, op, Constant::Number(number)) => {
-                self.items(*stream, binding)?.iter().try_for_each(|item| {
-                    let value = self.evaluator.atom(item)?;
-                    compare::general(*op, &value, &Atomic::Double(number.0)).map(|_| ())
+                self.items(*stream, binding)?.into_iter().try_for_each(|node| {
+                    let value = self.evaluator.atom(node)?;
+                    self.evaluator.checked(compare::general(*op, &value, &Atomic::Double(number.0))).map(|_| ())
                 })
             }
             ConditionKind::Contains(stream, _) | ConditionKind::StartsWith(stream, _) => {
                 match self.items(*stream, binding)?.len() {
                     0 | 1 => Ok(()),
-                    count => Err(several("an argument of a string function", count)),
+                    count => self.evaluator.checked(Err(several("an argument of a string function", count))),
                 }
             }
             _ => Ok(()),
@@ -58,8 +58,8 @@ impl<'a> Execution<'a> {
     }
 
     /// The nodes of a stream that belong to a binding.
-    fn items(&mut self, stream: StreamId, binding: u32) -> Outcome<Vec<Item<'a>>> {
+    fn items(&mut self, stream: StreamId, binding: u32) -> Outcome<Vec<NodeId>> {
         self.compute(stream)?;
-        Ok(self.nodes_of(stream, binding).map(|at| Item::Node(self.node_at(at))).collect())
+        Ok(self.nodes_of(stream, binding).map(|at| self.node_at(at)).collect())
     }
 }

@@ -5,7 +5,7 @@ use super::Execution;
 use crate::document::{NodeKind, Serializer};
 use crate::transform::construct::Builder;
 use crate::transform::error::TransformError;
-use crate::transform::evaluate::{Focus, Outcome};
+use crate::transform::evaluate::Outcome;
 use crate::transform::plan::{ContentPart, Loop, Piece};
 use crate::transform::segment::{Plan, PlanId};
 
@@ -60,8 +60,8 @@ impl<'a> Execution<'a> {
             }
             Piece::Nodes(_) => any = self.gives(piece)?,
             Piece::Residue(residue) => {
-                self.bind_current(residue.slots);
-                any = self.evaluator.emit(&residue.expr, &Focus::node(0), &mut Builder::new(self.document))?;
+                self.bind_current();
+                any = self.evaluator.emit(residue, &mut Builder::new(self.document))?;
             }
         }
         Ok(any)
@@ -101,9 +101,9 @@ impl<'a> Execution<'a> {
                 self.any_gives(own, &selected)
             }
             Piece::Residue(residue) => {
-                self.bind_current(residue.slots);
+                self.bind_current();
                 let mut builder = Builder::new(self.document);
-                self.evaluator.emit(&residue.expr, &Focus::node(0), &mut builder)?;
+                self.evaluator.emit(residue, &mut builder)?;
                 Ok(builder.item_count() > 0)
             }
         }
@@ -181,9 +181,9 @@ impl<'a> Execution<'a> {
                 self.leave(depth);
             }
             Piece::Residue(residue) => {
-                self.bind_current(residue.slots);
+                self.bind_current();
                 let mut builder = Builder::new(self.document);
-                self.evaluator.emit(&residue.expr, &Focus::node(0), &mut builder)?;
+                self.evaluator.emit(residue, &mut builder)?;
                 let events = builder.into_events();
                 let mut serializer = Serializer::default();
                 self.evaluator.write(&events, &mut serializer)?;

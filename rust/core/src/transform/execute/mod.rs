@@ -16,8 +16,9 @@ pub use groups::{Group, GroupResult};
 use super::bits::Bits;
 use super::construct::Builder;
 use super::error::TransformError;
-use super::evaluate::{Evaluator, Outcome};
+use super::evaluate::{Evaluator, Outcome, is_selecting};
 use super::plan::{ConditionId, Operators, PathId, StreamId};
+use super::program::Standalone;
 use super::segment::{Plan, Segment, Strategy, SubscriberId};
 use super::walk::Walk;
 use crate::document::{Document, NodeId, Serializer};
@@ -68,15 +69,21 @@ fn entry<'w, T: Clone + Default>(list: &'w mut ByNode<T>, node: NodeId, document
 const KEPT_NODES: usize = 1 << 20;
 
 /// The caches of one thread for one population.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Worker {
     /// Whether the next document is the one before again, so that it need not be walked.
     pub(super) goes_on: bool,
+    symbols: DocumentSymbols,
+    symbol_cache: SymbolCache,
+    memory: Memory,
+}
+
+/// What changes while plans are executed.
+#[derive(Debug)]
+struct Memory {
     walk: Walk,
     /// Whether the walk found the nodes of all paths.
     is_walked: bool,
-    symbols: DocumentSymbols,
-    symbol_cache: SymbolCache,
     streams: Vec<Nodes>,
     verdicts: Vec<Verdict>,
     /// Work for which a stream's values were looked up among the constants.
@@ -112,14 +119,11 @@ pub struct Worker {
     shared_work: u64,
 }
 
-impl Default for Worker {
+impl Default for Memory {
     fn default() -> Self {
-        Worker {
-            goes_on: false,
+        Memory {
             walk: Walk::new(PATH_CACHE_BYTES),
             is_walked: false,
-            symbols: DocumentSymbols::default(),
-            symbol_cache: SymbolCache::default(),
             streams: Vec::new(),
             verdicts: Vec::new(),
             probed: Vec::new(),
@@ -148,9 +152,9 @@ impl Default for Worker {
 impl Worker {
     /// Whether it is better not kept: a large document has filled it, or its counters are used up.
     pub(super) fn is_spent(&self) -> bool {
-        let nodes =
-            [self.copies.len(), self.texts.len(), self.numbers.len(), self.places.len(), self.arena.capacity() / 16];
-        nodes.iter().any(|count| *count > KEPT_NODES) || self.document.max(self.place_stamp) > u32::MAX / 2
+        let Memory { copies, texts, numbers, places, arena, document, place_stamp, .. } = &self.memory;
+        let nodes = [copies.len(), texts.len(), numbers.len(), places.len(), arena.capacity() / 16];
+        nodes.iter().any(|count| *count > KEPT_NODES) || *document.max(place_stamp) > u32::MAX / 2
     }
 }
 
@@ -160,7 +164,7 @@ pub struct Execution<'a> {
     population: &'a Segment,
     operators: &'a Operators,
     document: &'a Document,
-    worker: &'a mut Worker,
+    worker: &'a mut Memory,
     evaluator: Evaluator<'a>,
     strategy: Strategy,
     cost_limit: u64,
@@ -186,6 +190,7 @@ impl<'a> Execution<'a> {
         cost_limit: u64,
     ) -> Execution<'a> {
         let operators = population.operators();
+        let Worker { goes_on, symbols, symbol_cache, memory: worker } = worker;
         worker.document += 1;
         worker.work += 1;
         worker.shared_work = worker.work;
@@ -195,9 +200,9 @@ impl<'a> Execution<'a> {
         worker.probed.resize(operators.streams().len(), 0);
         worker.not_numeric.resize(operators.streams().len(), None);
         worker.verdicts.resize_with(operators.conditions().len(), Verdict::default);
-        if !std::mem::take(&mut worker.goes_on) {
-            worker.symbols.fill_cached(document, &operators.symbols, &mut worker.symbol_cache);
-            worker.is_walked = worker.walk.walk(population.automaton(), document, &worker.symbols);
+        if !std::mem::take(goes_on) {
+            symbols.fill_cached(document, &operators.symbols, symbol_cache);
+            worker.is_walked = worker.walk.walk(population.automaton(), document, symbols);
         }
         let is_walked = worker.is_walked;
         Execution {
@@ -205,7 +210,7 @@ impl<'a> Execution<'a> {
             operators,
             document,
             worker,
-            evaluator: Evaluator::new(document, cost_limit),
+            evaluator: Evaluator::new(document, symbols, cost_limit),
             strategy: population.strategy(),
             cost_limit,
             shared_limit: cost_limit,
@@ -237,10 +242,10 @@ impl<'a> Execution<'a> {
     /// # Errors
     /// A dynamic error, or more cost than the limit.
     pub fn text(&mut self, plan: &'a Plan, tell_empty: bool) -> Outcome<Option<(String, bool)>> {
-        let evaluated = match &plan.module {
-            Some(module) => {
-                self.spent += self.evaluator.cost();
-                self.evaluator.result(module)
+        let evaluated = match &plan.program {
+            Some(program) => {
+                self.spent += self.evaluator.restart();
+                self.evaluator.result(program, plan.is_selecting)
             }
             None if !self.is_walked => {
                 let Some(subscriber) = plan.subscribers.first() else { return Ok(None) };
@@ -286,17 +291,18 @@ impl<'a> Execution<'a> {
         let subscriber = self.population.subscriber(subscriber);
         let module = subscriber.module();
         self.spent += subscriber.query.len() as u64;
-        let mut evaluator = Evaluator::new(self.document, self.cost_limit);
+        let Standalone { program, symbols } = Standalone::new(&module);
+        let symbols = DocumentSymbols::new(self.document, &symbols);
+        let mut evaluator = Evaluator::new(self.document, &symbols, self.cost_limit);
         evaluator.allow(self.cost_limit, self.evaluator.output_limit());
-        let outcome = evaluator.result(&module);
+        let outcome = evaluator.result(&program, is_selecting(&module.body));
         self.spent += evaluator.cost();
         outcome
     }
 
     /// Starts the work for one plan.
     fn begin(&mut self) {
-        self.spent += self.evaluator.cost();
-        self.evaluator.restart(0);
+        self.spent += self.evaluator.restart();
         self.is_rough = false;
         self.chain.clear();
         self.positions.clear();

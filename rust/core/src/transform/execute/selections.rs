@@ -1,12 +1,12 @@
 //! Shared selection: values of a document looked up among the constants of all conditions (VLDB 2003 §5.3).
 
 use super::streams::Joined;
-use super::{Execution, Verdict, Worker, entry};
+use super::{Execution, Memory, Verdict, entry};
 use crate::document::{NodeId, NodeKind};
+use crate::library::{Meter, parse_double};
 use crate::transform::bits::Bits;
 use crate::transform::plan::{ConditionId, ConditionKind, PathId, StreamId};
 use crate::transform::segment::{PlanId, Selection};
-use crate::transform::value::parse_double;
 
 /// What finding out whether a query fails without the document may cost.
 const FAILURE: u64 = 1_000;
@@ -47,12 +47,11 @@ impl Execution<'_> {
     /// Whether the expression of such a condition fails on the document.
     fn fails(&mut self, condition: ConditionId) -> bool {
         let ConditionKind::Fails(residue) = &self.operators.condition(condition).kind else { return false };
-        self.spent += self.evaluator.cost();
-        self.evaluator.restart(residue.slots);
+        self.spent += self.evaluator.restart();
         // What takes longer may fail.
-        let own = self.evaluator.count_anew((0, FAILURE));
-        let fails = self.evaluator.written(&residue.expr).is_err();
-        self.spent += self.evaluator.count_anew(own).0;
+        let own = self.evaluator.count_anew(Meter::new(FAILURE));
+        let fails = self.evaluator.result(residue, false).is_err();
+        self.spent += self.evaluator.count_anew(own).cost;
         fails
     }
 
@@ -78,7 +77,7 @@ impl Execution<'_> {
         }
         // Nothing can fail any more: these verdicts are complete.
         let (count, stamp) = (self.count(base), self.worker.work);
-        let Worker { held, verdicts, not_numeric, .. } = &mut *self.worker;
+        let Memory { held, verdicts, not_numeric, .. } = &mut *self.worker;
         for (condition, binding) in held.drain(..) {
             let verdict = &mut verdicts[condition as usize];
             if verdict.stamp != stamp {

@@ -2,12 +2,12 @@
 
 use super::{Execution, Nodes, entry};
 use crate::document::{NodeId, NodeKind};
+use crate::library::{Item, Meter};
 use crate::paths::{Edge, EdgeKind};
 use crate::transform::error::TransformError;
-use crate::transform::evaluate::{Focus, Outcome};
+use crate::transform::evaluate::Outcome;
 use crate::transform::plan::{PathId, Route, Stream, StreamId};
 use crate::transform::segment::Strategy;
-use crate::transform::value::Item;
 use crate::xquery::ast::Expr;
 use std::ops::Range;
 
@@ -56,9 +56,9 @@ impl<'a> Execution<'a> {
                     self.nodes_below(stream, parent)?
                 } else {
                     // The plan that happens to be the first one must not pay for all.
-                    let own = self.evaluator.count_anew((0, self.shared_limit));
+                    let own = self.evaluator.count_anew(Meter::new(self.shared_limit));
                     let made = self.nodes_below(stream, parent);
-                    self.spent += self.evaluator.count_anew(own).0;
+                    self.spent += self.evaluator.count_anew(own).cost;
                     made?
                 }
             }
@@ -85,18 +85,18 @@ impl<'a> Execution<'a> {
                 }
                 self.spent += cost;
             }
-            _ => self.navigate(&stream.expr, 0)?,
+            _ => self.navigate(stream, 0)?,
         }
         Ok(Nodes { nodes: start..self.end()?, ..Nodes::default() })
     }
 
     /// Appends the nodes to which the evaluator finds a path to lead from a node.
-    fn navigate(&mut self, expr: &'a Expr, from: NodeId) -> Outcome<()> {
-        if *expr == Expr::Context {
+    fn navigate(&mut self, stream: &'a Stream, from: NodeId) -> Outcome<()> {
+        if *stream.expr == Expr::Context {
             self.worker.arena.push(from);
             return Ok(());
         }
-        let value = self.evaluator.value(expr, &Focus::node(from));
+        let value = self.evaluator.value(&stream.program, from);
         self.is_rough |= value.is_err();
         for item in value? {
             if let Item::Node(node) = item {
@@ -130,7 +130,7 @@ impl<'a> Execution<'a> {
                 for at in above.clone() {
                     starts.push(self.end()? - start);
                     let from = self.node_at(at);
-                    self.navigate(&stream.expr, from)?;
+                    self.navigate(stream, from)?;
                 }
                 starts.push(self.end()? - start);
                 self.finish(start, &starts)
@@ -305,7 +305,7 @@ impl<'a> Execution<'a> {
                 EdgeKind::Text => NodeKind::Text,
                 EdgeKind::Gap | EdgeKind::Computed => return entry.kind == NodeKind::Element,
             };
-            entry.kind == kind && edge.symbol().is_none_or(|symbol| self.worker.symbols.passes(entry.name, symbol))
+            entry.kind == kind && edge.symbol().is_none_or(|symbol| self.evaluator.symbols().passes(entry.name, symbol))
         };
         let mut set: u64 = 1 << edges.len();
         let mut at = node;

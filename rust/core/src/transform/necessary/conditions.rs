@@ -3,7 +3,7 @@
 use super::steps::Steps;
 use super::{Scope, Translator};
 use crate::transform::plan::Constant;
-use crate::xpath::ast::{CompareOp, Expr as Filter, ExprId, Function as Call, PathStart};
+use crate::xpath::ast::{CompareOp, Expr as Filter, ExprId};
 use crate::xquery::ast::{Comparison, Expr, Function, Literal};
 
 /// What a condition asks for.
@@ -28,6 +28,13 @@ impl Need {
 impl<'e> Translator<'e, '_> {
     /// What a condition asks for; notes where it fails.
     pub(super) fn condition(&mut self, expr: &'e Expr) -> Need {
+        let need = self.translated(expr);
+        let is_test = matches!(expr, Expr::Compare(..) | Expr::Call(..));
+        if need.filter.is_none() && !need.is_clear && is_test { self.lowered(expr).unwrap_or(need) } else { need }
+    }
+
+    /// The same in XPath 1.0.
+    fn translated(&mut self, expr: &'e Expr) -> Need {
         match expr {
             Expr::And(a, b) => {
                 let (a, b) = (self.condition(a), self.condition(b));
@@ -53,7 +60,11 @@ impl<'e> Translator<'e, '_> {
             Expr::Quantified { every: false, bindings, satisfies } => match &bindings[..] {
                 [(slot, sequence)] => {
                     let Some(mut steps) = self.steps(sequence) else { return Need::UNKNOWN };
-                    let (need, faults) = self.within(Scope::Variable(*slot), |this| this.condition(satisfies));
+                    let scope = match self.scope {
+                        Scope::Document | Scope::Variable(_) => Scope::Variable(*slot),
+                        Scope::Inner(_) | Scope::Predicate => Scope::Inner(*slot),
+                    };
+                    let (need, faults) = self.within(scope, |this| this.condition(satisfies));
                     for fault in faults {
                         let mut failing = steps.clone();
                         failing.ask(fault);
@@ -86,18 +97,21 @@ impl<'e> Translator<'e, '_> {
             }
             (Function::Boolean, [argument]) => self.condition(argument),
             (Function::Not | Function::Empty, [argument]) => {
+                // Nothing is looked up for what must not hold.
+                let lowerings = std::mem::take(&mut self.lowerings);
                 let inner = if function == Function::Not { self.condition(argument) } else { self.existence(argument) };
+                self.lowerings = lowerings;
                 // Where something holds that is only necessary, its opposite may hold as well.
-                let filter = inner.filter.filter(|_| inner.is_exact).map(|inner| self.call(Call::Not, &[inner]));
+                let filter =
+                    inner.filter.filter(|_| inner.is_exact).map(|inner| self.builder.call(Function::Not, &[inner]));
                 Need { filter, ..inner }
             }
             (Function::Contains | Function::StartsWith, [subject, Expr::Literal(Literal::String(part))])
                 if !part.is_empty() =>
             {
-                let call = if function == Function::Contains { Call::Contains } else { Call::StartsWith };
                 self.of_one(subject, |this, value| {
                     let part = this.builder.string(part);
-                    this.call(call, &[value, part])
+                    this.builder.call(function, &[value, part])
                 })
             }
             _ => Need::UNKNOWN,
@@ -145,10 +159,10 @@ impl<'e> Translator<'e, '_> {
 
     /// That some node is no number for XPath 1.0, which knows fewer.
     fn no_number(&mut self, steps: &Steps) -> Option<ExprId> {
-        let value = self.path(PathStart::Context, &Steps::here());
-        let number = self.call(Call::Number, &[value]);
+        let value = self.builder.context_node();
+        let number = self.builder.call(Function::Number, &[value]);
         let same = self.builder.expr(Filter::Compare(CompareOp::Equal, number, number));
-        let odd = self.call(Call::Not, &[same]);
+        let odd = self.builder.call(Function::Not, &[same]);
         let mut odd_ones = steps.clone();
         odd_ones.ask(odd);
         self.expression(&odd_ones)
@@ -173,7 +187,7 @@ impl<'e> Translator<'e, '_> {
         if !steps.is_exact && !matches!(op, CompareOp::Greater | CompareOp::GreaterEqual) {
             return Need { filter: None, is_exact: false, is_clear: true };
         }
-        let (count, number) = (self.call(Call::Count, &[nodes]), self.builder.number(number.0));
+        let (count, number) = (self.builder.call(Function::Count, &[nodes]), self.builder.number(number.0));
         Need::exact(self.builder.expr(Filter::Compare(op, count, number)), steps.is_exact)
     }
 
@@ -182,10 +196,10 @@ impl<'e> Translator<'e, '_> {
         let mut functions = Vec::new();
         let mut at = expr;
         while let Expr::Call(function, arguments) = at
-            && let Some(call) = text_function(*function)
+            && self.is_text_function(*function)
             && let [argument] = &arguments[..]
         {
-            functions.push(call);
+            functions.push(*function);
             at = argument;
         }
         let Some(mut steps) = self.steps(at) else { return Need::UNKNOWN };
@@ -193,26 +207,29 @@ impl<'e> Translator<'e, '_> {
         if steps.is_cut {
             return Need { filter: Some(nodes), is_exact: false, is_clear: false };
         }
-        let (count, one) = (self.call(Call::Count, &[nodes]), self.builder.number(1.0));
-        let several = self.builder.expr(Filter::Compare(CompareOp::Greater, count, one));
-        self.faults.push(several);
-        let mut value = self.path(PathStart::Context, &Steps::here());
+        self.note_several(nodes);
+        let mut value = self.builder.context_node();
         for call in functions.into_iter().rev() {
-            value = self.call(call, &[value]);
+            value = self.builder.call(call, &[value]);
         }
         let test = test(self, value);
         steps.ask(test);
         Need { filter: self.expression(&steps), is_exact: false, is_clear: true }
     }
-}
 
-/// The same function of XPath 1.0, of those that make an empty text of an empty one.
-fn text_function(function: Function) -> Option<Call> {
-    match function {
-        Function::String => Some(Call::String),
-        Function::NormalizeSpace => Some(Call::NormalizeSpace),
-        Function::LowerCase => Some(Call::LowerCase),
-        Function::UpperCase => Some(Call::UpperCase),
-        _ => None,
+    /// Notes the fault of several nodes where there may be one.
+    pub(super) fn note_several(&mut self, nodes: ExprId) {
+        let (count, one) = (self.builder.call(Function::Count, &[nodes]), self.builder.number(1.0));
+        let several = self.builder.expr(Filter::Compare(CompareOp::Greater, count, one));
+        self.faults.push(several);
+    }
+
+    /// Whether a function makes an empty text of an empty one, and filters may call it.
+    fn is_text_function(&self, function: Function) -> bool {
+        match function {
+            Function::String | Function::NormalizeSpace => true,
+            Function::LowerCase | Function::UpperCase => !self.has_core_functions_only,
+            _ => false,
+        }
     }
 }

@@ -35,7 +35,7 @@ pub(super) struct Steps {
 
 impl Steps {
     /// The context alone.
-    pub(super) fn here() -> Steps {
+    fn here() -> Steps {
         Steps { start: Start::Context, steps: Vec::new(), is_exact: true, is_cut: false }
     }
 
@@ -78,6 +78,7 @@ impl<'e> Translator<'e, '_> {
         match expr {
             Expr::Root => start(Start::Document),
             Expr::Context if self.scope == Scope::Predicate => start(Start::Context),
+            Expr::Context if matches!(self.scope, Scope::Inner(_)) => None,
             Expr::Context => start(Start::Document),
             Expr::Variable(slot) => match self.lets.get(slot).copied() {
                 // What a variable means does not depend on the predicate that it stands in.
@@ -85,10 +86,10 @@ impl<'e> Translator<'e, '_> {
                     self.within(Scope::Document, |this| this.steps(value)).0
                 }
                 Some(value) => self.steps(value),
-                None if self.scope == Scope::Variable(*slot) => start(Start::Context),
+                None if [Scope::Variable(*slot), Scope::Inner(*slot)].contains(&self.scope) => start(Start::Context),
                 None => start(Start::Variable(*slot)),
             },
-            Expr::Call(Function::Data, arguments) => self.steps(&arguments[0]),
+            Expr::Call(Function::Data, arguments) => self.steps(arguments.first()?),
             Expr::Path(path) => {
                 let mut steps = self.steps(&path.start)?;
                 for step in &path.steps {

@@ -3,10 +3,11 @@
 use super::failing::rest;
 use super::rewrite::{Meanings, Rewriter, size};
 use super::{
-    Condition, ConditionId, ConditionKind, Constant, ContentPart, ElementPiece, Loop, Operators, Piece, Residue,
-    StartTag, StreamId, TextPart,
+    Condition, ConditionId, ConditionKind, Constant, ContentPart, ElementPiece, Loop, Operators, Piece, StartTag,
+    StreamId, TextPart,
 };
 use crate::transform::evaluate::{conditions_of, is_selecting};
+use crate::transform::program::Program;
 use crate::xquery::ast::{
     Clause, CompareOp, Comparison, ElementConstructor, Expr, Flwor, Function, Literal, Module, OrderKey, Part, Path,
     Slot, Step,
@@ -45,9 +46,8 @@ pub enum Rest {
 /// Compiles a query.
 pub fn compile(module: &Module, operators: &mut Operators) -> Compiled {
     let mut compiler = Compiler { operators, meanings: Meanings::default(), chain: Vec::new() };
-    let piece = compiler
-        .piece(&module.body)
-        .unwrap_or_else(|| Piece::Residue(Arc::new(Residue { expr: module.body.clone(), slots: module.slots })));
+    let piece =
+        compiler.piece(&module.body).unwrap_or_else(|| Piece::Residue(compiler.program(&module.body, module.slots)));
     let is_selecting = is_selecting(&module.body);
     let rest = match rest(&module.body).filter(|_| is_selecting) {
         Some(rest) => compiler.failure(&rest),
@@ -81,8 +81,12 @@ impl Compiler<'_> {
         Rewriter::new(&self.meanings, self.levels(), Expr::Root).rewrite(expr)
     }
 
-    pub(super) fn residue(&self, expr: &Expr) -> Option<Arc<Residue>> {
-        self.canonical(expr).map(|(expr, slots)| Arc::new(Residue { expr, slots }))
+    fn program(&mut self, canonical: &Expr, slots: Slot) -> Arc<Program> {
+        Arc::new(Program::new(canonical, slots, &mut self.operators.symbols))
+    }
+
+    fn residue(&mut self, expr: &Expr) -> Option<Arc<Program>> {
+        self.canonical(expr).map(|(expr, slots)| self.program(&expr, slots))
     }
 
     /// The level that a path starts from, none for the document, and its steps, if its canonical form says no more.
@@ -136,7 +140,7 @@ impl Compiler<'_> {
                 let (canonical, slots) = self.canonical(expr)?;
                 Some(match self.stream(&canonical) {
                     Some(stream) => Piece::Nodes(stream),
-                    None => Piece::Residue(Arc::new(Residue { expr: canonical, slots })),
+                    None => Piece::Residue(self.program(&canonical, slots)),
                 })
             }
             _ => self.residue(expr).map(Piece::Residue),
@@ -154,7 +158,7 @@ impl Compiler<'_> {
                         let (canonical, slots) = self.canonical(expr)?;
                         match self.stream(&canonical) {
                             Some(stream) => TextPart::Nodes(stream),
-                            None => TextPart::Residue(Arc::new(Residue { expr: canonical, slots })),
+                            None => TextPart::Residue(self.program(&canonical, slots)),
                         }
                     }
                 });
@@ -199,8 +203,7 @@ impl Compiler<'_> {
     fn try_loop(&mut self, flwor: &Flwor) -> Option<Loop> {
         let depth = self.chain.len();
         let mut conditions = Vec::new();
-        let mut order: Option<Vec<OrderKey>> = None;
-        let mut order_slots = 0;
+        let mut order: Option<Vec<OrderKey<Program>>> = None;
         for clause in &flwor.clauses {
             if order.is_some() {
                 return None;
@@ -233,8 +236,7 @@ impl Compiler<'_> {
                     let mut made = Vec::with_capacity(keys.len());
                     for key in keys {
                         let (expr, slots) = self.canonical(&key.key)?;
-                        order_slots = order_slots.max(slots);
-                        made.push(OrderKey { key: expr, ..key.clone() });
+                        made.push(key.with(Program::new(&expr, slots, &mut self.operators.symbols)));
                     }
                     order = Some(made);
                 }
@@ -251,7 +253,7 @@ impl Compiler<'_> {
         }
         let body = self.piece(&flwor.result)?;
         let body = self.operators.intern_body(body);
-        Some(Loop { stream, conditions: lifted.into(), order: order.unwrap_or_default().into(), order_slots, body })
+        Some(Loop { stream, conditions: lifted.into(), order: order.unwrap_or_default().into(), body })
     }
 
     /// Binds a variable of a `for` clause.
@@ -395,8 +397,7 @@ impl Compiler<'_> {
             }
             _ => None,
         };
-        let (base, kind) = made
-            .unwrap_or_else(|| (innermost, ConditionKind::Residue(Arc::new(Residue { expr: expr.clone(), slots }))));
+        let (base, kind) = made.unwrap_or_else(|| (innermost, ConditionKind::Residue(self.program(expr, slots))));
         self.operators.intern_condition(Condition { base, kind })
     }
 
@@ -430,7 +431,7 @@ impl Compiler<'_> {
     /// The stream of a canonical path that starts from a variable, with that variable's stream.
     fn below(&mut self, expr: &Expr) -> Option<(StreamId, StreamId)> {
         let expr = match expr {
-            Expr::Call(Function::Data, arguments) => &arguments[0],
+            Expr::Call(Function::Data, arguments) => arguments.first()?,
             expr => expr,
         };
         let stream = self.stream(expr)?;
@@ -454,8 +455,9 @@ fn is_closed(expr: &Expr) -> bool {
         | Expr::Or(a, b)
         | Expr::Arithmetic(_, a, b)
         | Expr::Combine(_, a, b)
+        | Expr::Map(a, b)
         | Expr::Range(a, b) => is_closed(a) && is_closed(b),
-        Expr::Negate(a) => is_closed(a),
+        Expr::Negate(a) | Expr::Typed(_, a, _) => is_closed(a),
         Expr::Call(_, members) | Expr::Sequence(members) => members.iter().all(is_closed),
         Expr::Filter(primary, predicates) => is_closed(primary) && predicates.iter().all(is_closed),
         _ => false,

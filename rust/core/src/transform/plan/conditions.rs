@@ -1,7 +1,8 @@
 //! Conditions: the parts of `where` clauses, each decided for all bindings of a stream.
 
-use super::{Operators, Residue, StreamId};
-use crate::transform::value::decimal_to_double;
+use super::{Operators, StreamId};
+use crate::library::number::decimal_to_double;
+use crate::transform::program::Program;
 use crate::xquery::ast::{CompareOp, Double, Literal};
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -64,9 +65,9 @@ pub enum ConditionKind {
     /// Whether a condition on the binding of the stream above holds.
     Lifted(ConditionId),
     /// Whatever the evaluator says.
-    Residue(Arc<Residue>),
+    Residue(Arc<Program>),
     /// Whether an expression fails on the document.
-    Fails(Arc<Residue>),
+    Fails(Arc<Program>),
 }
 
 impl Condition {

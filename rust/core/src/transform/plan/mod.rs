@@ -21,25 +21,17 @@ pub(super) use streams::node_test;
 pub use streams::{PathId, Route, Stream, StreamId};
 pub use template::{is_plain, listed};
 
+use super::program::Program;
 use crate::paths::LinearPath;
 use crate::schema::Schema;
 use crate::xpath::symbols::Symbols;
-use crate::xquery::ast::{ExactName, Expr, OrderKey, Slot};
+use crate::xquery::ast::{ExactName, OrderKey};
 use foldhash::fast::FixedState;
 use hashbrown::hash_table::Entry;
 use hashbrown::{HashMap, HashTable};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
-
-/// An expression that only the evaluator can do, and the variables it needs.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Residue {
-    /// The expression; variables below the level of its place are levels, the outermost 0.
-    pub expr: Expr,
-    /// How many variables evaluating it takes.
-    pub slots: Slot,
-}
 
 /// What a query returns: the template that the message factory fills in.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -52,8 +44,8 @@ pub enum Piece {
     Nodes(StreamId),
     /// For each binding of a stream that satisfies a condition: a piece.
     Loop(Box<Loop>),
-    /// Whatever else.
-    Residue(Arc<Residue>),
+    /// Whatever else; the variables of the loops around have their levels as slots, the outermost 0.
+    Residue(Arc<Program>),
 }
 
 /// A constructed element of a template.
@@ -84,7 +76,7 @@ pub enum TextPart {
     /// The string-values of a stream's nodes, separated by spaces.
     Nodes(StreamId),
     /// Whatever else, atomised.
-    Residue(Arc<Residue>),
+    Residue(Arc<Program>),
 }
 
 /// A part of an element's content.
@@ -104,9 +96,7 @@ pub struct Loop {
     /// Which of them count: those for which all of these hold, judged from left to right.
     pub conditions: Box<[ConditionId]>,
     /// `order by`
-    pub order: Box<[OrderKey]>,
-    /// Variables that evaluating the keys takes.
-    pub order_slots: Slot,
+    pub order: Box<[OrderKey<Program>]>,
     /// What is returned for each; equal ones are one, since queries often differ in their conditions alone.
     pub body: Shared<Piece>,
 }
@@ -146,7 +136,7 @@ impl<T> Hash for Shared<T> {
 /// Everything that plans share.
 #[derive(Debug, Default)]
 pub struct Operators {
-    /// Name tests of all paths.
+    /// Name tests of all paths and programs.
     pub symbols: Symbols,
     paths: Vec<LinearPath>,
     path_numbers: HashMap<Vec<crate::paths::Edge>, PathId, FixedState>,

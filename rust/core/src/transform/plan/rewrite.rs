@@ -2,8 +2,9 @@
 
 use crate::transform::evaluate::conditions_of;
 use crate::xquery::ast::{
-    Axis, Clause, ElementConstructor, Expr, Flwor, Function, Literal, NodeTest, OrderKey, Part, Path, Slot, Step,
+    Axis, Clause, ElementConstructor, Expr, Flwor, Function, Literal, NodeTest, Part, Path, Slot, Step,
 };
+use crate::xquery::calls::reads_focus;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -107,24 +108,29 @@ impl<'m> Rewriter<'m> {
             Expr::Path(path) => self.path(path)?,
             Expr::Filter(primary, predicates) => Expr::Filter(self.boxed(primary)?, self.focused(predicates)?),
             Expr::Call(function, arguments) => {
-                if self.focused == 0 && arguments.is_empty() {
-                    self.implicit_context(*function)
+                let arguments = self.many(arguments)?;
+                if self.focused == 0 && reads_focus(*function, arguments.len()) {
+                    self.explicit_context(*function, arguments)
                 } else {
-                    Expr::Call(*function, self.many(arguments)?)
+                    Expr::Call(*function, arguments)
                 }
             }
+            Expr::Map(items, each) => {
+                Expr::Map(self.boxed(items)?, Box::new(self.focused(std::slice::from_ref(each))?.pop()?))
+            }
+            Expr::Typed(op, operand, wanted) => Expr::Typed(*op, self.boxed(operand)?, *wanted),
             Expr::Element(element) => Expr::Element(Box::new(self.element(element)?)),
             Expr::ComputedAttribute(name, content) => Expr::ComputedAttribute(name.clone(), self.boxed(content)?),
             Expr::ComputedText(content) => Expr::ComputedText(self.boxed(content)?),
         })
     }
 
-    /// A call without arguments where the context item is known: it is the only one.
-    fn implicit_context(&self, function: Function) -> Expr {
+    /// A call that reads the focus, where the context item is known: it is the only one.
+    fn explicit_context(&self, function: Function, arguments: Vec<Expr>) -> Expr {
         match function {
             Function::Position | Function::Last => Expr::Literal(Literal::Integer(1)),
-            _ if function.arity() == (0, 1) => Expr::Call(function, vec![self.context.clone()]),
-            _ => Expr::Call(function, Vec::new()),
+            _ if arguments.is_empty() => Expr::Call(function, vec![self.context.clone()]),
+            _ => Expr::Map(Box::new(self.context.clone()), Box::new(Expr::Call(function, arguments))),
         }
     }
 
@@ -174,7 +180,7 @@ impl<'m> Rewriter<'m> {
                 Clause::Where(condition) => Clause::Where(self.expr(condition)?),
                 Clause::OrderBy(keys) => Clause::OrderBy(
                     keys.iter()
-                        .map(|key| self.expr(&key.key).map(|rewritten| OrderKey { key: rewritten, ..key.clone() }))
+                        .map(|key| self.expr(&key.key).map(|rewritten| key.with(rewritten)))
                         .collect::<Option<_>>()?,
                 ),
             });
@@ -223,6 +229,7 @@ pub fn size(expr: &Expr) -> usize {
         }
         Expr::Compare(_, a, b) | Expr::And(a, b) | Expr::Or(a, b) => 1 + size(a) + size(b),
         Expr::Call(_, arguments) => 1 + arguments.iter().map(size).sum::<usize>(),
+        Expr::Typed(_, operand, _) => 1 + size(operand),
         _ => 1_000,
     }
 }

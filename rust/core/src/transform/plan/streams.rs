@@ -3,6 +3,7 @@
 use super::Operators;
 use super::failing::is_safe_step;
 use crate::paths::{Edge, EdgeKind, LinearPath};
+use crate::transform::program::Program;
 use crate::xpath::ast as xpath;
 use crate::xpath::symbols::{NameTest, SymbolTable, Symbols};
 use crate::xquery::ast::{Expr, NodeTest, Path, Step};
@@ -40,6 +41,8 @@ pub struct Stream {
     pub level: u32,
     /// The path, from the document or from the context item.
     pub expr: Arc<Expr>,
+    /// The same for the evaluator.
+    pub program: Program,
     /// How its nodes are found.
     pub route: Route,
     /// The path from the document, if it is linear to here.
@@ -130,6 +133,7 @@ impl Operators {
         self.streams.push(Stream {
             parent,
             level: parent.map_or(0, |parent| self.streams[parent as usize].level + 1),
+            program: Program::new(&expr, 0, &mut self.symbols),
             expr: Arc::new(expr),
             route,
             linear: whole.filter(|_| exact),

@@ -42,6 +42,8 @@ pub struct Program<'d> {
     pub constants: &'d [Constant],
     /// Needed if there are cells for it.
     pub host: Option<&'d dyn Host>,
+    /// Whether it may be evaluated again on the same document, so that its context-free parts are worth memoising.
+    pub is_repeated: bool,
 }
 
 impl<'d> Evaluator<'d> {
@@ -97,8 +99,7 @@ impl<'d> Evaluator<'d> {
         evaluate: impl FnOnce(&mut Evaluation<'_, 'd>, Context) -> Outcome<T>,
     ) -> Outcome<T> {
         let mut run = Evaluation::new(self, program.query, Constants::Owned(program.constants), program.host, true);
-        // What has variables is evaluated for each of their bindings.
-        run.nesting = usize::from(program.query.facts(program.query.root).has_variables());
+        run.nesting = usize::from(program.is_repeated);
         run.focused(&focus.item, (focus.position, focus.size), evaluate)
     }
 }
