@@ -197,6 +197,8 @@ fn scaled(op: ArithmeticOp, units: i128, number: &Atomic<'_>) -> Outcome<i128> {
     if number.is_nan() {
         return Err(Failure::dynamic("FOCA0005", "a duration can not be multiplied or divided by NaN"));
     }
+    // A float is promoted to a double first.
+    let number = if let Atomic::Float(value) = number { &Atomic::Double((*value).into()) } else { number };
     let is_product = op == ArithmeticOp::Multiply;
     let units = count(units)?;
     let exact =

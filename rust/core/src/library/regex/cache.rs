@@ -8,9 +8,13 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use std::cell::RefCell;
 use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// When a thread's patterns take more bytes than this, they are all dropped: compiling again is cheap.
-const MOST_BYTES: usize = 8 << 20;
+/// The bytes of all caches together. A thread that passes its share drops all its patterns: compiling again is cheap.
+const MOST_BYTES: usize = 16 << 20;
+
+/// How many threads have a cache.
+static CACHES: AtomicUsize = AtomicUsize::new(0);
 
 struct Entry {
     pattern: Box<str>,
@@ -18,7 +22,6 @@ struct Entry {
     program: Program,
 }
 
-#[derive(Default)]
 struct Cache {
     entries: HashTable<Box<Entry>>,
     bytes: usize,
@@ -26,8 +29,21 @@ struct Cache {
     scratch: Scratch,
 }
 
+impl Cache {
+    fn new() -> Cache {
+        CACHES.fetch_add(1, Ordering::Relaxed);
+        Cache { entries: HashTable::new(), bytes: 0, state: RandomState::default(), scratch: Scratch::default() }
+    }
+}
+
+impl Drop for Cache {
+    fn drop(&mut self) {
+        CACHES.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 thread_local! {
-    static CACHE: RefCell<Cache> = RefCell::default();
+    static CACHE: RefCell<Cache> = RefCell::new(Cache::new());
 }
 
 /// Runs `work` with a compiled pattern. Compiling is charged at every call, so that no answer depends on the cache.
@@ -40,7 +56,7 @@ pub(super) fn with<T>(
     meter.charge((4 * pattern.len() + flags.len()) as u64)?;
     let key = (pattern, Flags::parse(flags)?);
     CACHE.with_borrow_mut(|Cache { entries, bytes, state, scratch }| {
-        if *bytes > MOST_BYTES {
+        if bytes.saturating_mul(CACHES.load(Ordering::Relaxed)) > MOST_BYTES {
             entries.clear();
             *bytes = 0;
         }
@@ -80,11 +96,11 @@ mod tests {
         let uncached = cost(7);
         assert_eq!(cost(7), uncached);
         assert!(CACHE.with_borrow(|cache| cache.bytes) < 1024);
-        for number in 0..20_000 {
+        for number in 0..40_000 {
             cost(number);
             assert!(CACHE.with_borrow(|cache| cache.bytes) < MOST_BYTES + 2048);
         }
-        assert!(CACHE.with_borrow(|cache| cache.entries.len()) < 20_000);
+        assert!(CACHE.with_borrow(|cache| cache.entries.len()) < 40_000);
         assert_eq!(cost(7), uncached);
     }
 }

@@ -66,6 +66,8 @@ fn examples() {
     ] {
         assert_eq!(called(function, arguments), expected, "{function:?} {arguments:?}");
     }
+    let tenth = arithmetic(ArithmeticOp::Multiply, &atom(AtomicType::DayTimeDuration, "PT10S"), &Atomic::Float(0.1));
+    assert_eq!(tenth.unwrap().to_text().as_str(), "PT1.000000015S");
     assert_eq!(cast(&Atomic::Double(99e100), AtomicType::Integer).unwrap_err().code(), Some("FOCA0003"));
 }
 
