@@ -1,6 +1,8 @@
 """The W3C's QT3 suite as far as one untyped document goes: use cases, XMark, expressions; Saxon has the second word."""
 
+import re
 from collections import Counter
+from dataclasses import replace
 from functools import cache
 from typing import Any
 
@@ -16,7 +18,8 @@ from tests.support.shared_data import needs_data
 
 pytestmark = needs_data
 
-SETS = qt3.sets()
+SETS = qt3.sets((qt3.ROOT,))
+OWN = re.compile(r"declare\s+(?:variable|function)|\bimport\s+module")
 
 # Cases for one untyped document, per test set.
 CASES = {
@@ -38,13 +41,13 @@ OUTSIDE = {
 # Cases that have to run at least, per test set; the others are refused for what they use: types, paths into
 # constructed nodes, functions that are not available.
 FLOORS = {
-    "app/UseCaseR": 0, "app/UseCaseSEQ": 5, "app/UseCaseTREE": 4, "app/UseCaseXMP": 10, "app/XMark": 19,
-    "prod/AxisStep": 254, "prod/AxisStep.abbr": 21, "prod/AxisStep.ancestor": 27,
-    "prod/AxisStep.ancestor-or-self": 20, "prod/AxisStep.following": 20, "prod/AxisStep.following-sibling": 20,
-    "prod/AxisStep.preceding": 19, "prod/AxisStep.preceding-sibling": 20, "prod/AxisStep.unabbr": 26,
-    "prod/DirElemConstructor": 62, "prod/GeneralComp.eq": 124, "prod/GeneralComp.gt": 93,
-    "prod/GeneralComp.lt": 102, "prod/NameTest": 77, "prod/OrExpr": 135, "prod/Predicate": 146,
-    "prod/WhereClause": 30,
+    "app/UseCaseR": 3, "app/UseCaseSEQ": 5, "app/UseCaseTREE": 4, "app/UseCaseXMP": 11, "app/XMark": 19,
+    "prod/AxisStep": 254, "prod/AxisStep.abbr": 21, "prod/AxisStep.ancestor": 28,
+    "prod/AxisStep.ancestor-or-self": 21, "prod/AxisStep.following": 21, "prod/AxisStep.following-sibling": 21,
+    "prod/AxisStep.preceding": 20, "prod/AxisStep.preceding-sibling": 21, "prod/AxisStep.unabbr": 26,
+    "prod/DirElemConstructor": 62, "prod/GeneralComp.eq": 148, "prod/GeneralComp.gt": 99,
+    "prod/GeneralComp.lt": 110, "prod/NameTest": 77, "prod/OrExpr": 191, "prod/Predicate": 173,
+    "prod/WhereClause": 35,
 }  # fmt: skip
 
 # Later versions of the language allow what the suite expects to be an error, and Saxon knows only those.
@@ -61,7 +64,10 @@ STATIC = ("XPST", "XQST", "XPTY", "XQTY", "XPDY", "FORG", "FOAR", "FOCA", "FODC"
 
 @cache
 def _cases(test_set: str) -> tuple[qt3.Case, ...]:
-    return tuple(qt3.cases(test_set))
+    return tuple(
+        replace(case, outside=case.outside or "own variables and functions") if OWN.search(case.query) else case
+        for case in qt3.cases(test_set, "XQ10")
+    )
 
 
 def _inside(test_set: str) -> list[qt3.Case]:
@@ -110,10 +116,7 @@ def _wrong(case: qt3.Case) -> str | None:
         if _may_be_static(case.expected):
             return None
         raise
-    try:
-        right = qt3.meets(case, outcome, _evaluate)
-    except qt3.RefusedError as raised:  # the question is refused, not the query: Saxon's answer has to do
-        right = not str(raised).startswith("query_syntax")
+    right = qt3.meets(case, outcome, _evaluate)
     if right and case.name not in SAXON_DIFFERS and outcome.text is not None:
         second = saxon.run(case.query, case.payload, case.namespaces)
         right = second.text is None or saxon.same(outcome.text, second.text)
