@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout)]
 
 use sardonyx_core::document::{Limits, Parser as Reader};
+use sardonyx_core::index::Dialect;
 use sardonyx_core::index::Population;
 use sardonyx_core::index::bulk::{Registration, build};
 use sardonyx_core::matcher::Inverted;
@@ -18,8 +19,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let ids: Vec<String> = (1..=queries.lines().count()).map(|line| line.to_string()).collect();
     let context = StaticContext::default();
     let rows = queries.lines().zip(&ids).enumerate();
-    let registrations: Vec<Registration<'_>> =
-        rows.map(|(row, (query, id))| Registration { row: row as u64, id, stream: None, query, context }).collect();
+    let registrations: Vec<Registration<'_>> = rows
+        .map(|(row, (query, id))| Registration {
+            row: row as u64,
+            id,
+            stream: None,
+            query,
+            dialect: Dialect::XPath,
+            context,
+        })
+        .collect();
     let began = Instant::now();
     let (builder, refused) = build(registrations.into_iter())?;
     if let Some((row, error)) = refused.first() {

@@ -3,6 +3,7 @@
 #![allow(clippy::print_stderr)] // says why a test was skipped
 
 use sardonyx_core::document::{Limits, parse};
+use sardonyx_core::index::Dialect;
 use sardonyx_core::index::bulk::{Registration, build};
 use sardonyx_core::index::file::IndexFile;
 use sardonyx_core::index::{Population, Segment, SegmentBuilder, Snapshot};
@@ -120,9 +121,15 @@ fn bulk_registration_keeps_order_and_names_what_it_refused() {
     let ids: Vec<String> = (0..5000).map(|row| format!("s{}", row % 4000)).collect();
     let context = StaticContext::default();
     let rows = queries.iter().zip(&ids).enumerate();
-    let (builder, refused) =
-        build(rows.map(|(row, (query, id))| Registration { row: row as u64, id, stream: None, query, context }))
-            .expect("fits");
+    let (builder, refused) = build(rows.map(|(row, (query, id))| Registration {
+        row: row as u64,
+        id,
+        stream: None,
+        query,
+        dialect: Dialect::XPath,
+        context,
+    }))
+    .expect("fits");
     assert_eq!(refused.iter().map(|(row, _)| *row).collect::<Vec<_>>(), [7, 1007, 2007, 3007, 4007]);
     let population = Population::default();
     population.register(builder.freeze()).expect("fits");

@@ -1,6 +1,7 @@
 //! Populations under change: merges in the background and on request lose nothing and bring nothing back.
 
 use sardonyx_core::document::{Limits, Parser};
+use sardonyx_core::index::Dialect;
 use sardonyx_core::index::bulk::{Registration, build};
 use sardonyx_core::index::file::IndexFile;
 use sardonyx_core::index::groups::largest_groups;
@@ -17,6 +18,7 @@ fn segment(subscriptions: &[(String, String)]) -> Segment {
         row: row as u64,
         id,
         stream: None,
+        dialect: Dialect::XPath,
         query,
         context: StaticContext::default(),
     });

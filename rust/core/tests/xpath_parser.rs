@@ -167,7 +167,7 @@ fn refusals_say_what_and_where() {
         ("p:", Syntax, 3, "local name"),
         ("x:a", UnboundPrefix, 1, "`x`"),
         ("@x:*", UnboundPrefix, 2, "`x`"),
-        ("matches(a, 'x')", UnknownFunction, 1, "matches()"),
+        ("tokenize(a, 'x')", UnknownFunction, 1, "tokenize()"),
         ("Count(a)", UnknownFunction, 1, "count()"),
         ("p:count(a)", UnknownFunction, 1, "p:count()"),
         ("contains(a)", WrongArguments, 1, "takes 2 arguments; found 1"),

@@ -148,7 +148,7 @@ impl Leaves {
             let steps = steps_above(&conjunction.branches, leaf.branch);
             self.branch_steps.append_value(steps.into_iter().map(Some));
             let (operator, slot) = match leaf.atom.test {
-                AtomTest::Exists => ("exists", None),
+                AtomTest::Exists | AtomTest::OneOf(..) => ("exists", None),
                 AtomTest::StringEqual(slot) | AtomTest::NumberEqual(slot) => ("=", Some(slot)),
                 AtomTest::Unequal(slot) => ("!=", Some(slot)),
                 AtomTest::Contains(slot) => ("contains", Some(slot)),

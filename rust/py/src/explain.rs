@@ -59,7 +59,8 @@ pub(crate) fn explain(
         matched: held && stream_matched,
         query: query_text(query, constants, segment.symbols(), Some(&prefixes)),
         access: {
-            let texts = atoms.iter().map(|atom| atom.text(query, segment.symbols(), constants));
+            let texts =
+                atoms.iter().map(|atom| atom.text(segment.view().query(signature), segment.symbols(), constants));
             texts.map(|text| with_prefixes(text, &prefixes)).collect()
         },
         candidate: inverted.is_candidate(segment, document, *row),

@@ -127,6 +127,10 @@ impl Compiler<'_, '_> {
             Expr::StringConstant(slot) => self.truth(|this| this.text_of(slot).is_some_and(|text| !text.is_empty())),
             Expr::NumberConstant(slot) => self.truth(|this| this.value_of(slot).as_number() != 0.0),
             Expr::Call(function, arguments) => self.call(function, arguments, at, over),
+            Expr::Hinted(hint, condition) if over => {
+                let both = [self.boolean(hint, at, over), self.boolean(condition, at, over)];
+                self.builder.and(&both)
+            }
             _ => self.unknown(over),
         }
     }

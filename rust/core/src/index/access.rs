@@ -4,8 +4,8 @@
 //! expression is true. A pattern offers several; the index uses one of them, so that a row is looked at only if that one
 //! held. An access is *exact* when it holds exactly if the expression is true: then it decides alone.
 
-use crate::pattern::{Atom, Conjunction, Pattern};
-use smallvec::{SmallVec, smallvec};
+use crate::pattern::{Atom, Conjunction, Leaf, Pattern};
+use smallvec::SmallVec;
 
 /// A disjunction of atoms: at least one holds whenever the expression is true.
 #[derive(Clone, Debug, PartialEq)]
@@ -14,14 +14,11 @@ pub struct Access<'p> {
     pub atoms: SmallVec<[&'p Atom; 1]>,
     /// Whether the disjunction alone decides the expression.
     pub exact: bool,
+    /// Whether it has leaves that only follow from others.
+    pub follows: bool,
 }
 
 impl Access<'_> {
-    /// Whether it asks for a computed value.
-    pub fn is_computed(&self) -> bool {
-        self.atoms.iter().any(|atom| atom.value.is_some())
-    }
-
     /// Smaller is more selective, as far as the form tells, see [`Atom::rank`]; exact before inexact.
     pub fn rank(&self) -> (u32, u32, u32) {
         let (kind, names) = self.atoms.iter().map(|atom| atom.rank()).max().unwrap_or((u32::MAX, 0));
@@ -32,27 +29,27 @@ impl Access<'_> {
 /// The accesses that a pattern offers; none means that the expression has to be evaluated for every document.
 pub fn accesses<'p>(pattern: &'p Pattern) -> Vec<Access<'p>> {
     let conjunctions = &pattern.conjunctions;
-    let access = |atoms: SmallVec<[&'p Atom; 1]>| {
+    let access = |leaves: &[&'p Leaf]| {
+        let mut atoms = SmallVec::<[&'p Atom; 1]>::new();
+        for leaf in leaves {
+            if !atoms.contains(&&leaf.atom) {
+                atoms.push(&leaf.atom);
+            }
+        }
         let decides = |conjunction: &Conjunction| atoms.iter().any(|atom| conjunction.is_decided_by(atom));
-        let exact = conjunctions.iter().all(decides);
-        Access { atoms, exact }
+        Access { exact: conjunctions.iter().all(decides), follows: leaves.iter().any(|leaf| leaf.follows), atoms }
     };
-    let mut offered: Vec<Access<'p>> = pattern.shared().map(|leaf| access(smallvec![&leaf.atom])).collect();
+    let mut offered: Vec<Access<'p>> = pattern.shared().map(|leaf| access(&[leaf])).collect();
     if conjunctions.len() > 1 {
-        // One leaf of each; what is computed is not for everybody.
-        for may_be_computed in [true, false] {
+        // One leaf of each. What is computed is not for everybody, and more may share a hint than what it follows from.
+        for (may_be_computed, prefers_hints) in [(true, false), (true, true), (false, false)] {
             let best = |conjunction: &'p Conjunction| {
-                let atoms = conjunction.leaves.iter().map(|leaf| &leaf.atom);
-                atoms.filter(|atom| may_be_computed || atom.value.is_none()).min_by_key(|atom| atom.rank())
+                let leaves = conjunction.leaves.iter().filter(|leaf| may_be_computed || leaf.atom.value.is_none());
+                leaves.min_by_key(|leaf| (leaf.atom.rank().0, leaf.follows != prefers_hints, leaf.atom.rank()))
             };
-            if let Some(atoms) = conjunctions.iter().map(best).collect::<Option<Vec<&Atom>>>() {
-                let mut distinct = SmallVec::new();
-                atoms.into_iter().for_each(|atom| {
-                    if !distinct.contains(&atom) {
-                        distinct.push(atom);
-                    }
-                });
-                offered.push(access(distinct));
+            let found = conjunctions.iter().map(best).collect::<Option<Vec<&Leaf>>>().map(|leaves| access(&leaves));
+            if let Some(found) = found.filter(|found| !offered.contains(found)) {
+                offered.push(found);
             }
         }
     }

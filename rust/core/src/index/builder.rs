@@ -6,12 +6,13 @@
 //! subscriptions need no million allocations.
 
 use super::columns::{Comparand, Value};
+use super::compiler::Compiled;
 use super::labels::{Labels, bindings_text};
 use super::segment::Segment;
 use crate::pattern::{all_own_slots, constant_class, depends_on_constants};
 use crate::population::CapacityError;
 use crate::predicates::{RowRun, StringPool};
-use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
+use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query, QueryBuilder};
 use crate::xpath::semantics::is_plain;
 use crate::xpath::symbols::{Symbol, SymbolTable, Symbols};
 use foldhash::fast::FixedState;
@@ -22,7 +23,9 @@ use std::hash::BuildHasher;
 /// A signature under construction.
 #[derive(Debug)]
 pub(super) struct BuildSignature {
+    /// The roots of the normal form and of the expression as it is written.
     pub(super) root: ExprId,
+    pub(super) source: ExprId,
     pub(super) slots: u32,
     /// See [`SegmentBuilder::class`].
     class: u64,
@@ -36,6 +39,7 @@ pub(super) struct BuildSignature {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Form {
     root: ExprId,
+    source: ExprId,
     plain: bool,
     /// Whether constants of different [`constant_class`] must not share a signature.
     sensitive: bool,
@@ -133,8 +137,10 @@ impl SegmentBuilder {
         root: ExprId,
         constants: &[Constant],
     ) -> Result<(), CapacityError> {
-        let form = self.form(&Query { cells, root });
-        self.insert_form(id, stream, &[], form, constants.iter().map(Constant::as_ref))
+        let mut builder = QueryBuilder { cells: cells.to_vec(), constants: constants.to_vec() };
+        let compiled = Compiled::new(&mut builder, root, &self.symbols);
+        let form = self.form(&compiled.builder.cells, root, compiled.normal.root);
+        self.insert_form(id, stream, &[], form, compiled.constants().iter().map(Constant::as_ref))
     }
 
     /// Adds a subscription of a known form, written with these prefixes.
@@ -205,11 +211,18 @@ impl SegmentBuilder {
                 }
                 // All rows of a signature have one again.
                 let own = *own.get_or_insert_with(|| {
-                    let root = view.query(&signature).extract(&mut cells);
-                    for cell in &mut cells {
-                        *cell = cell.map_symbol(|symbol| symbol_map[symbol as usize]);
+                    let mut store = |query: Query<'_>| {
+                        let root = query.extract(&mut cells);
+                        for cell in &mut cells {
+                            *cell = cell.map_symbol(|symbol| symbol_map[symbol as usize]);
+                        }
+                        self.form(&cells, root, root)
+                    };
+                    let (source, normal) = (view.source(&signature), view.query(&signature));
+                    let mut form = store(normal);
+                    if source.root != normal.root {
+                        form.source = store(source).source;
                     }
-                    let form = self.form(&Query { cells: &cells, root });
                     self.signature(form, &values)
                 });
                 let row = self.row(own, &values);
@@ -243,18 +256,23 @@ impl SegmentBuilder {
         }
     }
 
-    /// Stores an expression without its constants.
-    pub(super) fn form(&mut self, query: &Query<'_>) -> Form {
+    /// Stores an expression and its normal form without their constants.
+    pub(super) fn form(&mut self, cells: &[Cell], source: ExprId, root: ExprId) -> Form {
         let mut numbers = std::mem::take(&mut self.numbers);
         numbers.clear();
-        for cell in query.cells {
+        for cell in cells {
             let number = self.cell(cell.map_references(|reference| numbers[reference as usize]));
             numbers.push(number);
         }
-        let root = numbers[query.root as usize];
+        let (mut own, mut query) = (Vec::new(), Query { cells, root });
+        if source != root {
+            let root = query.extract(&mut own);
+            query = Query { cells: &own, root };
+        }
+        let (root, source) = (numbers[root as usize], numbers[source as usize]);
         self.numbers = numbers;
-        let plain = is_plain(*query);
-        Form { root, plain, sensitive: depends_on_constants(query), own_slots: all_own_slots(query) }
+        let (plain, sensitive, own_slots) = (is_plain(query), depends_on_constants(&query), all_own_slots(&query));
+        Form { root, source, plain, sensitive, own_slots }
     }
 
     /// What of the constants tells signatures of one expression apart, as a number.
@@ -270,25 +288,25 @@ impl SegmentBuilder {
 
     /// The signature of an expression with such constants.
     fn signature(&mut self, form: Form, values: &[Value]) -> u32 {
-        let Form { root, plain, .. } = form;
+        let Form { root, source, plain, .. } = form;
         let (slots, class) = (values.len() as u32, self.class(&form, values));
         let (signatures, hasher) = (&self.signatures, &self.hasher);
         let is_same = |number: &u32| {
             let known = &signatures[*number as usize];
-            (known.root, known.slots, known.class) == (root, slots, class)
+            (known.root, known.source, known.slots, known.class) == (root, source, slots, class)
                 && known.own.iter().copied().eq(form.own(values))
         };
         let hash = |number: &u32| {
             let known = &signatures[*number as usize];
-            hasher.hash_one((known.root, known.slots, known.class))
+            hasher.hash_one((known.root, known.source, known.slots, known.class))
         };
-        match self.by_root.entry(hasher.hash_one((root, slots, class)), is_same, hash) {
+        match self.by_root.entry(hasher.hash_one((root, source, slots, class)), is_same, hash) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(place) => {
                 let number = self.signatures.len() as u32;
                 place.insert(number);
                 let own = form.own(values).collect();
-                self.signatures.push(BuildSignature { root, slots, class, own, plain });
+                self.signatures.push(BuildSignature { root, source, slots, class, own, plain });
                 number
             }
         }

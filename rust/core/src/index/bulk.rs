@@ -1,12 +1,13 @@
 //! Registering in bulk: one thread parses while another collects. The additional one leaves its processor to matching.
 
 use super::builder::{Form, SegmentBuilder};
+use super::compiler::{Compiler, Dialect};
 use super::templates::{TemplateId, Templates};
 use crate::population::CapacityError;
 use crate::population::work_in_background;
-use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
+use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId};
 use crate::xpath::error::XPathError;
-use crate::xpath::parser::{Parser, StaticContext};
+use crate::xpath::parser::StaticContext;
 use crate::xpath::symbols::Symbols;
 use std::sync::mpsc::sync_channel;
 
@@ -21,6 +22,8 @@ pub struct Registration<'a> {
     pub stream: Option<&'a str>,
     /// Its filter.
     pub query: &'a str,
+    /// Its language.
+    pub dialect: Dialect,
     /// What the filter's names are judged by.
     pub context: StaticContext<'a>,
 }
@@ -49,8 +52,8 @@ struct ParsedRow<'a> {
 
 /// Where a row's expression is.
 enum Shape {
-    /// It was parsed: its root, where its cells and constants end, and the template it is from now on.
-    Parsed(ExprId, usize, usize, Option<TemplateId>),
+    /// It was parsed: its roots as written and in normal form, where its cells and constants end, and the template it is from now on.
+    Parsed((ExprId, ExprId), usize, usize, Option<TemplateId>),
     /// It is a known template: where its literals end.
     Known(TemplateId, usize),
 }
@@ -66,7 +69,7 @@ pub fn build<'a>(registrations: impl Iterator<Item = Registration<'a>> + Send) -
     let count = registrations.size_hint().0;
     let mut source = Source {
         registrations,
-        parser: Parser::default(),
+        compiler: Compiler::default(),
         symbols: Symbols::default(),
         templates: Templates::default(),
         refused: Vec::new(),
@@ -119,8 +122,8 @@ impl Collector {
         let (mut cells, mut constants, mut literals) = (0, 0, 0);
         for row in &chunk.rows {
             match row.shape {
-                Shape::Parsed(root, cells_end, constants_end, template) => {
-                    let form = self.builder.form(&Query { cells: &chunk.cells[cells..cells_end], root });
+                Shape::Parsed((source, root), cells_end, constants_end, template) => {
+                    let form = self.builder.form(&chunk.cells[cells..cells_end], source, root);
                     let own = chunk.constants[constants..constants_end].iter().map(Constant::as_ref);
                     self.builder.insert_form(row.id, row.stream, row.namespaces, form, own)?;
                     // Templates are numbered in the order in which they are met.
@@ -142,7 +145,7 @@ impl Collector {
 /// The parsing side.
 struct Source<'a, I> {
     registrations: I,
-    parser: Parser,
+    compiler: Compiler,
     symbols: Symbols,
     templates: Templates<'a>,
     refused: Vec<(u64, XPathError)>,
@@ -153,16 +156,21 @@ impl<'a, I: Iterator<Item = Registration<'a>>> Source<'a, I> {
     fn chunk(&mut self) -> Chunk<'a> {
         let mut chunk = Chunk::default();
         for registration in self.registrations.by_ref().take(CHUNK) {
-            let shape = if let Some(template) = self.templates.find(registration.query, &registration.context) {
+            let Registration { id, stream, query, dialect, context, .. } = registration;
+            // The scan for literals is that of XPath 1.0.
+            let has_templates = dialect == Dialect::XPath;
+            let shape = if let Some(template) = has_templates.then(|| self.templates.find(query, &context)).flatten() {
                 chunk.literals.extend_from_slice(&self.templates.literals);
                 Shape::Known(template, chunk.literals.len())
             } else {
-                match self.parser.parse(registration.query, &registration.context, &mut self.symbols) {
-                    Ok(parsed) => {
-                        chunk.cells.extend_from_slice(parsed.cells());
-                        chunk.constants.extend_from_slice(parsed.constants());
-                        let template = self.templates.learn(parsed.constants());
-                        Shape::Parsed(parsed.root, chunk.cells.len(), chunk.constants.len(), template)
+                match self.compiler.compile(query, dialect, &context, &mut self.symbols) {
+                    Ok(compiled) => {
+                        chunk.cells.extend_from_slice(&compiled.builder.cells);
+                        chunk.constants.extend_from_slice(compiled.constants());
+                        let is_template = has_templates && !compiled.normal.reads_constants;
+                        let template = is_template.then(|| self.templates.learn(compiled.constants())).flatten();
+                        let roots = (compiled.source, compiled.normal.root);
+                        Shape::Parsed(roots, chunk.cells.len(), chunk.constants.len(), template)
                     }
                     Err(error) => {
                         self.refused.push((registration.row, error));
@@ -170,7 +178,6 @@ impl<'a, I: Iterator<Item = Registration<'a>>> Source<'a, I> {
                     }
                 }
             };
-            let Registration { id, stream, context, .. } = registration;
             chunk.rows.push(ParsedRow { id, stream, namespaces: context.namespaces, shape });
         }
         chunk

@@ -3,24 +3,31 @@
 use super::access::{Access, accesses};
 use super::builder::SegmentBuilder;
 use super::columns::{Comparand, Value};
+use super::computed;
 use super::joins::Joins;
 use super::parallel::parts;
 use super::rows::SignatureRows;
 use super::segment::NO_ACCESS;
+use super::zones::MIN_ZONED_ROWS;
 use crate::paths::LinearPath;
-use crate::pattern::{Atom, AtomTest, Conjunction, Leaf, Pattern};
+use crate::pattern::{Atom, AtomTest, Conjunction, Exclusion, Leaf, Pattern, Value as Computed};
 use crate::xpath::ast::{ConstantRef, Query};
 use foldhash::fast::FixedState;
-use hashbrown::HashSet;
-use smallvec::SmallVec;
+use hashbrown::{HashMap, HashSet};
+use smallvec::{SmallVec, smallvec};
 use std::cmp::Reverse;
+use std::hash::BuildHasher;
 
 /// Rows of one signature looked at to compare the columns' numbers of distinct constants.
 const DISTINCT_SAMPLE: usize = 4096;
-/// With fewer rows the constants tell nothing about a column.
+/// With fewer rows the constants tell nothing about a column, and computing a value at every node of a path costs more
+/// than it saves.
 const MIN_SAMPLE: usize = 8;
 /// Signatures that a thread takes at a time.
 const PART: usize = 2048;
+
+/// How many rows ask for a computed value at a path, by its hash.
+type Demand = HashMap<u64, usize, FixedState>;
 
 /// What leads to the rows of one signature.
 #[derive(Debug, Default)]
@@ -31,10 +38,14 @@ pub(super) struct Choice {
     pub(super) atoms: SmallVec<[Atom; 1]>,
     /// Whether they decide alone.
     pub(super) exact: bool,
+    /// Whether rows are found by their constants.
+    pub(super) is_looked_up: bool,
     /// Other atoms that hold whenever the expression is true.
     pub(super) guards: Vec<Atom>,
     /// How access and guards meet, if together they say all that the expression says.
     pub(super) meeting: Option<Meeting>,
+    /// The computed values that it could use, see [`Demand`].
+    asked: Vec<u64>,
 }
 
 /// The nodes in which access and guards have to meet.
@@ -46,17 +57,33 @@ pub(super) struct Meeting {
     pub(super) joins: Vec<u32>,
     /// The paths whose nodes joins need besides.
     pub(super) places: Vec<LinearPath>,
+    /// What must not hold there.
+    pub(super) exclusions: Vec<Exclusion>,
 }
 
 impl SegmentBuilder {
     /// The choices of all signatures, in their order; several threads share the work.
     pub(super) fn choices(&self, rows: &SignatureRows) -> Vec<Choice> {
-        parts(self.signatures.len(), PART, |numbers| {
-            numbers.map(|number| self.choose(number, rows.rows(number))).collect()
-        })
+        let mut demand = Demand::default();
+        let mut choices: Vec<Choice> = parts(self.signatures.len(), PART, |numbers| {
+            numbers.map(|number| self.choose(number, rows.rows(number), &demand)).collect()
+        });
+        for (number, choice) in choices.iter().enumerate() {
+            choice.asked.iter().for_each(|value| *demand.entry(*value).or_default() += rows.rows(number).len());
+        }
+        // Small signatures choose again where many of them share a value.
+        let is_shared = |number: &usize| {
+            rows.rows(*number).len() < MIN_SAMPLE && choices[*number].asked.iter().any(|one| demand[one] >= MIN_SAMPLE)
+        };
+        let again: Vec<usize> = (0..choices.len()).filter(is_shared).collect();
+        let better: Vec<Choice> = parts(again.len(), PART, |places| {
+            again[places].iter().map(|number| self.choose(*number, rows.rows(*number), &demand)).collect()
+        });
+        again.into_iter().zip(better).for_each(|(number, choice)| choices[number] = choice);
+        choices
     }
 
-    fn choose(&self, number: usize, rows: &[u32]) -> Choice {
+    fn choose(&self, number: usize, rows: &[u32], demand: &Demand) -> Choice {
         let signature = &self.signatures[number];
         let query = Query { cells: &self.cells, root: signature.root };
         let nothing = Choice { number: NO_ACCESS, ..Choice::default() };
@@ -64,21 +91,55 @@ impl SegmentBuilder {
         let constants: SmallVec<[ConstantRef<'_>; 8]> =
             (0..signature.slots).map(|slot| self.constant(*first, slot)).collect();
         let pattern = Pattern::new(&query, &constants);
-        let mut offered = accesses(&pattern);
-        // What is computed at every node of a path costs more than it saves if few ask for it.
-        let useful = |(_, access): &(usize, &Access)| rows.len() >= MIN_SAMPLE || !access.is_computed();
-        let best = offered.iter().enumerate().filter(useful).min_by_key(|(_, access)| {
-            let (kind, inexact, names) = access.rank();
-            (kind, inexact, usize::MAX - self.distinct_constants(access, rows), names)
-        });
-        let Some((best, _)) = best else { return nothing };
-        let Access { atoms, exact } = offered.swap_remove(best);
-        let (guards, meeting) = match (&atoms[..], &pattern.conjunctions[..]) {
-            _ if exact => Default::default(),
-            ([access], [conjunction]) if is_located(conjunction, access) => meeting(conjunction, access),
-            _ => (guards(pattern.shared(), &atoms), None),
+        let hash = |atom: &Atom| {
+            let value = computed::spelled(&query, atom.value.as_ref()?, |slot| self.value(*first, slot));
+            Some(FixedState::default().hash_one((&atom.path.edges, value)))
         };
-        Choice { number: best as u16, atoms: atoms.into_iter().cloned().collect(), exact, guards, meeting }
+        let mut asked: Vec<u64> = pattern.conjunctions.iter().flat_map(Conjunction::atoms).filter_map(hash).collect();
+        asked.sort_unstable();
+        asked.dedup();
+        let is_useful = |atom: &Atom| {
+            let is_shared = |value| demand.get(&value).is_some_and(|rows| *rows >= MIN_SAMPLE);
+            rows.len() >= MIN_SAMPLE || hash(atom).is_none_or(is_shared)
+        };
+        let mut offered = accesses(&pattern);
+        let useful = offered.iter().enumerate().filter(|(_, access)| access.atoms.iter().all(|atom| is_useful(atom)));
+        let best = useful.min_by_key(|(_, access)| {
+            let (kind, inexact, names) = access.rank();
+            // An equality with few constants selects less than a substring with many.
+            (kind.max(1), inexact, Reverse(self.distinct_constants(access, rows)), kind, access.follows, names)
+        });
+        let Some((best, _)) = best else { return Choice { asked, ..nothing } };
+        // Few rows are verified where many would be looked up, and one constant for all rows selects none of them.
+        let is_looked_up = offered.iter().any(|access| {
+            let is_selective = rows.len() < MIN_SAMPLE || self.distinct_constants(access, rows) != 1;
+            let is_alone = access.atoms.iter().any(|atom| has_own_constants(&query, atom) && !is_useful(atom));
+            access.atoms.iter().all(|atom| atom.test.is_looked_up()) && is_selective && !is_alone
+        });
+        let Access { atoms, exact, .. } = offered.swap_remove(best);
+        let mut choice = Choice { number: best as u16, exact, is_looked_up, asked, ..Choice::default() };
+        let is_guard = |atom: &Atom| match &atom.value {
+            None => true,
+            // What is the same at all nodes is looked up at the first one only.
+            Some(Computed::Of(expr)) => !query.facts(*expr).is_closed() && is_useful(atom),
+            Some(_) => false,
+        };
+        match (&atoms[..], &pattern.conjunctions[..]) {
+            _ if exact => {}
+            ([access], [conjunction]) if rows.len() >= MIN_ZONED_ROWS && is_box(conjunction, access) => {
+                choice.atoms = smallvec![Atom { path: access.path.clone(), value: None, test: AtomTest::Exists }];
+                choice.guards = guards(pattern.shared(), &atoms, is_guard);
+                return choice;
+            }
+            ([access], [conjunction]) if is_located(conjunction, access, is_guard) => {
+                let (guards, meeting) = meeting(conjunction, access);
+                (choice.guards, choice.meeting) = (guards, Some(meeting));
+            }
+            _ => choice.guards = guards(pattern.shared(), &atoms, is_guard),
+        }
+        let alternatives = |atom: &Atom| atom.test.alternatives().map(|test| Atom { test, ..atom.clone() }).collect();
+        choice.atoms = atoms.into_iter().flat_map(|atom| -> SmallVec<[Atom; 1]> { alternatives(atom) }).collect();
+        choice
     }
 
     pub(super) fn value(&self, row: u32, slot: u32) -> Value {
@@ -96,29 +157,48 @@ impl SegmentBuilder {
         }
     }
 
-    /// Distinct constants of an equality among some of the rows; 0 for anything else.
+    /// Distinct constants of the least selective equality or substring among some of the rows; 0 for anything else.
     fn distinct_constants(&self, access: &Access, rows: &[u32]) -> usize {
-        let slot = match access.atoms[..] {
-            [Atom { test: AtomTest::StringEqual(slot) | AtomTest::NumberEqual(slot), .. }] => *slot,
-            _ => return 0,
+        let distinct = |atom: &&Atom| match atom.test {
+            _ if rows.len() < MIN_SAMPLE => 0,
+            AtomTest::StringEqual(slot)
+            | AtomTest::NumberEqual(slot)
+            | AtomTest::Contains(slot)
+            | AtomTest::StartsWith(slot)
+            | AtomTest::OneOf(slot, ..) => {
+                let sample = rows.iter().take(DISTINCT_SAMPLE);
+                sample.map(|row| self.value(*row, slot)).collect::<HashSet<Value, FixedState>>().len()
+            }
+            _ => 0,
         };
-        if rows.len() < MIN_SAMPLE {
-            return 0;
-        }
-        let sample = rows.iter().take(DISTINCT_SAMPLE);
-        sample.map(|row| self.value(*row, slot)).collect::<HashSet<Value, FixedState>>().len()
+        access.atoms.iter().map(distinct).min().unwrap_or(0)
     }
 }
 
-/// Whether access and guards say all that a conjunction says, if their nodes meet.
-fn is_located(conjunction: &Conjunction, access: &Atom) -> bool {
-    let is_known = |atom: &Atom| match atom.test {
-        AtomTest::Unequal(_) => false,
+/// Whether an atom tests a computed value with constants in it, which other rows need not share.
+fn has_own_constants(query: &Query<'_>, atom: &Atom) -> bool {
+    matches!(atom.value, Some(Computed::Of(expr)) if query.facts(expr).has_constants())
+}
+
+/// Whether the best access is one of several order comparisons at one branch, as for a period or an area. One of them
+/// leaves half of the rows, each in a run of its own; as one run they are found by the zones of their columns.
+fn is_box(conjunction: &Conjunction, access: &Atom) -> bool {
+    let ranges = || conjunction.leaves.iter().filter(|leaf| matches!(leaf.atom.test, AtomTest::Range(..)));
+    let own = ranges().find(|leaf| leaf.atom == *access && !access.path.edges.is_empty());
+    own.is_some_and(|own| ranges().filter(|leaf| leaf.branch == own.branch).count() > 1)
+}
+
+/// Whether access and guards say all that a conjunction says, if their nodes meet and nothing is excluded.
+fn is_located(conjunction: &Conjunction, access: &Atom, is_guard: impl Fn(&Atom) -> bool) -> bool {
+    let is_known = |leaf: &Leaf| match leaf.atom.test {
+        _ if leaf.follows && leaf.atom != *access => true,
         // Of an order comparison only the best value is known.
-        AtomTest::Range(..) => atom == access,
-        _ => atom.value.is_none(),
+        AtomTest::Range(..) => leaf.atom == *access && is_guard(access),
+        test => test.is_posting() && is_guard(&leaf.atom),
     };
-    conjunction.is_exact && conjunction.leaves.iter().all(|leaf| is_known(&leaf.atom))
+    (conjunction.is_exact || !conjunction.exclusions.is_empty())
+        && conjunction.leaves.iter().all(is_known)
+        && conjunction.exclusions.iter().all(|exclusion| is_guard(&exclusion.atom))
 }
 
 /// What fails most often comes first: it is asked without looking at a list.
@@ -127,31 +207,31 @@ fn sort(guards: &mut [Atom]) {
 }
 
 /// The leaves of a conjunction besides the access, and how they meet.
-fn meeting(conjunction: &Conjunction, access: &Atom) -> (Vec<Atom>, Option<Meeting>) {
+fn meeting(conjunction: &Conjunction, access: &Atom) -> (Vec<Atom>, Meeting) {
     let mut guards: Vec<Atom> = Vec::new();
-    for leaf in &conjunction.leaves {
+    for leaf in conjunction.leaves.iter().filter(|leaf| !leaf.follows) {
         if leaf.atom != *access && !guards.contains(&leaf.atom) {
             guards.push(leaf.atom.clone());
         }
     }
     sort(&mut guards);
     let anchors = conjunction.branches[1..].iter().map(|branch| branch.path.clone()).collect();
-    let mut meeting = Meeting { anchors, ..Meeting::default() };
+    let mut meeting = Meeting { anchors, exclusions: conjunction.exclusions.clone(), ..Meeting::default() };
     // Of an order comparison the nodes are not known.
     let located = !matches!(access.test, AtomTest::Range(..));
     if let Some(joins) = located.then(|| Joins::new(conjunction, access, &guards)).flatten() {
         (meeting.joins, meeting.places) = (joins.words, joins.places);
     }
-    (guards, Some(meeting))
+    (guards, meeting)
 }
 
 /// Of some leaves those that say something new and cost one bit to test: equalities and string functions first, then paths
 /// that have to exist.
-fn guards<'l>(leaves: impl Iterator<Item = &'l Leaf>, chosen: &[&Atom]) -> Vec<Atom> {
+fn guards<'l>(leaves: impl Iterator<Item = &'l Leaf>, chosen: &[&Atom], is_guard: impl Fn(&Atom) -> bool) -> Vec<Atom> {
     let is_computed = chosen.iter().any(|atom| atom.value.is_some());
-    let leaves = leaves.filter(|leaf| !(is_computed && leaf.follows) && leaf.atom.value.is_none());
-    let mut asked: Vec<Atom> = leaves.map(|leaf| leaf.atom.clone()).collect();
-    for atom in asked.iter_mut().filter(|atom| matches!(atom.test, AtomTest::Unequal(_))) {
+    let leaves = leaves.filter(|leaf| !(leaf.follows && (is_computed || leaf.atom.value.is_some())));
+    let mut asked: Vec<Atom> = leaves.map(|leaf| &leaf.atom).filter(|atom| is_guard(atom)).cloned().collect();
+    for atom in asked.iter_mut().filter(|atom| matches!(atom.test, AtomTest::Unequal(_) | AtomTest::OneOf(..))) {
         atom.test = AtomTest::Exists;
     }
     sort(&mut asked);
@@ -160,6 +240,7 @@ fn guards<'l>(leaves: impl Iterator<Item = &'l Leaf>, chosen: &[&Atom]) -> Vec<A
         let implied = |known: &Atom| known.path.edges.starts_with(&atom.path.edges);
         let useful = match atom.test {
             AtomTest::Range(..) => false,
+            AtomTest::Exists if atom.value.is_some() => false,
             AtomTest::Exists => !chosen.iter().all(|known| implied(known)) && !guards.iter().any(implied),
             _ => !chosen.contains(&&atom) && !guards.contains(&atom),
         };

@@ -42,17 +42,30 @@ pub(super) struct ComputedValues {
     numbers: HashMap<(Vec<Cell>, Vec<Constant>), u32, FixedState>,
 }
 
+/// A value with cells and constants of its own; `constant` gives those of the query by slot.
+pub(super) fn spelled(
+    query: &Query<'_>,
+    value: &Value,
+    constant: impl Fn(u32) -> Constant,
+) -> (Vec<Cell>, Vec<Constant>) {
+    // Children first and from left to right, wherever they lie in the query: equal values have equal cells.
+    fn copy(from: &[Cell], id: u32, constant: &dyn Fn(u32) -> Constant, into: &mut (Vec<Cell>, Vec<Constant>)) -> u32 {
+        let cell = from[id as usize].map_references(|child| copy(from, child, constant, into)).map_slot(|slot| {
+            into.1.push(constant(slot));
+            into.1.len() as u32 - 1
+        });
+        into.0.push(cell);
+        into.0.len() as u32 - 1
+    }
+    let (cells, mut spelled) = (value.cells(query), Default::default());
+    copy(&cells, cells.len() as u32 - 1, &constant, &mut spelled);
+    spelled
+}
+
 impl ComputedValues {
     /// The number of a value, which other signatures may compute as well; `constant` gives the constants by slot.
     pub(super) fn number(&mut self, query: &Query<'_>, value: &Value, constant: impl Fn(u32) -> Constant) -> u32 {
-        let mut cells = value.cells(query);
-        let mut constants = Vec::new();
-        for cell in &mut cells {
-            *cell = cell.map_slot(|slot| {
-                constants.push(constant(slot));
-                constants.len() as u32 - 1
-            });
-        }
+        let (cells, constants) = spelled(query, value, constant);
         let own = Query { cells: &cells, root: cells.len() as ExprId - 1 };
         let finding = match value {
             Value::Place(_) => Finding::Counted,

@@ -13,8 +13,11 @@ use super::image::{ImageWriter, Section};
 use super::parallel::both;
 use super::postings::{Hanger, Keys, Meeting, NO_MEETING, Postings, existence_key};
 use super::rows::SignatureRows;
-use super::segment::{HALVES, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols, write_texts};
+use super::segment::{
+    HALVES, LOOKED_UP, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols, write_texts,
+};
 use super::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
+use crate::library::UNICODE_VERSION;
 use crate::paths::{Edge, Ending, TrieBuilder, TrieNode};
 use crate::pattern::{Atom, AtomTest, Value as ComputedValue};
 use crate::predicates::{ProbeKind, RangeList, RowRun, hash_slots, probe_key};
@@ -26,12 +29,15 @@ struct PlannedMeeting {
     anchors: Vec<TrieNode>,
     places: Vec<TrieNode>,
     joins: Vec<u32>,
+    /// The nodes below which the last guards must not hold, one for each; none for the document node.
+    excluding: Vec<Option<TrieNode>>,
 }
 
 /// How the rows of one signature are reached, with the paths as trie nodes.
 struct Plan {
     choice: u16,
     exact: bool,
+    is_looked_up: bool,
     atoms: SmallVec<[(TrieNode, AtomTest); 1]>,
     guards: Vec<(TrieNode, AtomTest)>,
     meeting: Option<PlannedMeeting>,
@@ -39,11 +45,17 @@ struct Plan {
 
 impl Plan {
     /// `computed` numbers the computed values that atoms test.
-    fn new(choice: Choice, trie: &mut TrieBuilder, mut computed: impl FnMut(&ComputedValue) -> u32) -> Plan {
+    fn new(mut choice: Choice, trie: &mut TrieBuilder, mut computed: impl FnMut(&ComputedValue) -> u32) -> Plan {
+        let exclusions = choice.meeting.iter().flat_map(|meeting| &meeting.exclusions);
+        choice.guards.extend(exclusions.map(|exclusion| exclusion.atom.clone()));
         let meeting = choice.meeting.map(|meeting| PlannedMeeting {
             anchors: meeting.anchors.iter().map(|path| trie.insert(path)).collect(),
             places: meeting.places.iter().map(|path| trie.insert(path)).collect(),
             joins: meeting.joins,
+            excluding: {
+                let places = meeting.exclusions.iter().map(|exclusion| &exclusion.place);
+                places.map(|path| (!path.edges.is_empty()).then(|| trie.insert(path))).collect()
+            },
         });
         let mut place = |atom: Atom| {
             let node = trie.insert(&atom.path);
@@ -53,6 +65,7 @@ impl Plan {
         Plan {
             choice: choice.number,
             exact: choice.exact,
+            is_looked_up: choice.is_looked_up,
             meeting,
             atoms: choice.atoms.into_iter().map(&mut place).collect(),
             guards: choice.guards.into_iter().map(&mut place).collect(),
@@ -120,8 +133,10 @@ impl SegmentBuilder {
         let (flat, numbers) = trie.freeze();
         for plan in &mut plans {
             let atoms = plan.atoms.iter_mut().chain(&mut plan.guards).map(|(node, _)| node);
-            let meeting = plan.meeting.iter_mut();
-            for node in atoms.chain(meeting.flat_map(|meeting| meeting.anchors.iter_mut().chain(&mut meeting.places))) {
+            let meeting = plan.meeting.iter_mut().flat_map(|PlannedMeeting { anchors, places, excluding, .. }| {
+                anchors.iter_mut().chain(places).chain(excluding.iter_mut().flatten())
+            });
+            for node in atoms.chain(meeting) {
                 *node = numbers[*node as usize];
             }
         }
@@ -137,7 +152,7 @@ impl SegmentBuilder {
             let mut writer = ImageWriter::default();
             let (bytes, offsets, slots) = strings.freeze();
             let longest = offsets.windows(2).map(|pair| u64::from(pair[1] - pair[0])).max().unwrap_or(0);
-            writer.add(Section::Facts, vec![longest]);
+            writer.add(Section::Facts, vec![longest, UNICODE_VERSION]);
             writer.add(Section::StringBytes, bytes);
             writer.add(Section::StringOffsets, offsets);
             writer.add(Section::StringSlots, slots);
@@ -204,10 +219,13 @@ impl SegmentBuilder {
                 row: tables.row_count,
                 column,
                 root: signature.root,
+                source: signature.source,
                 slots: signature.slots,
                 zone: if zoned { tables.zones.len() as u32 } else { NO_ZONES },
                 choice: plan.choice,
-                marks: if signature.plain { PLAIN } else { 0 } | if are_halves { HALVES } else { 0 },
+                marks: if signature.plain { PLAIN } else { 0 }
+                    | if are_halves { HALVES } else { 0 }
+                    | if plan.is_looked_up { LOOKED_UP } else { 0 },
             });
             self.hang(&placed, number as u32, plan, numbers, &mut tables);
             if zoned {
@@ -221,6 +239,7 @@ impl SegmentBuilder {
             row: tables.row_count,
             column: tables.columns.len() as u32,
             root: 0,
+            source: 0,
             slots: 0,
             zone: NO_ZONES,
             choice: NO_ACCESS,
@@ -235,8 +254,11 @@ impl SegmentBuilder {
         let mut numbers = vec![NONE; self.cells.len()];
         let mut open = Vec::new();
         let Some((_, signatures)) = records.split_last_mut() else { return cells };
-        for signature in signatures {
-            open.push(signature.root);
+        // Matching reads the normal forms only.
+        let (roots, sources): (Vec<_>, Vec<_>) =
+            signatures.iter_mut().map(|one| (&mut one.root, &mut one.source)).unzip();
+        for root in roots.into_iter().chain(sources) {
+            open.push(*root);
             while let Some(id) = open.last().copied() {
                 let before = open.len();
                 let cell = self.cells[id as usize];
@@ -256,7 +278,7 @@ impl SegmentBuilder {
                     }
                 }
             }
-            signature.root = numbers[signature.root as usize];
+            *root = numbers[*root as usize];
         }
         cells
     }
@@ -313,6 +335,7 @@ impl SegmentBuilder {
                 anchors: keys(&meeting.anchors),
                 places: keys(&meeting.places),
                 joins: meeting.joins.clone(),
+                excluding: meeting.excluding.iter().map(|node| node.map(existence_key)).collect(),
             })
         });
         for (at, row) in placed.iter().enumerate() {
@@ -359,6 +382,7 @@ impl SegmentBuilder {
                 probe(ProbeKind::NumberEqual, at as u32)
             }
             AtomTest::Range(op, slot) => Hanger::range(*node, RangeList::number(op), value(slot).as_number()),
+            AtomTest::OneOf(..) => unreachable!("rows hang on each member of a list"),
         }
     }
 

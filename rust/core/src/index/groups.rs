@@ -43,7 +43,7 @@ fn group(segment: &Segment, signature: &Signature) -> Group {
         rows: signature.rows.len() as u32,
         subscriptions: view.subscriptions_of_rows(signature.rows.clone()).len() as u32,
         constants: signature.slots,
-        query: query_text(query, &constants, segment.symbols(), None),
+        query: query_text(view.source(signature), &constants, segment.symbols(), None),
         access: access.map(|atom| atom.text(query, segment.symbols(), &constants)).collect(),
     }
 }

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of access
 /// predicates: files with a lower one are compiled again when they are loaded.
-pub const LAYOUT: u64 = 1;
+pub const LAYOUT: u64 = 2;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 
 macro_rules! sections {
@@ -37,7 +37,8 @@ macro_rules! sections {
 }
 
 sections! {
-    /// Numbers about the whole segment: the length of the longest string constant (u64).
+    /// Numbers about the whole segment: the length of the longest string constant, and the version of Unicode by which
+    /// constants were folded (u64).
     Facts,
     /// Name tests: kind, URI and local part as length-prefixed text.
     Symbols,
@@ -241,6 +242,13 @@ impl Image {
         let byte_count = bytes.len();
         Ok(Image { storage: Storage::Mapped(file), table, byte_count })
     }
+}
+
+/// The version of Unicode by which the constants of a file with the current [`LAYOUT`] were folded and split into words;
+/// none if the file is damaged there.
+pub fn unicode_version(file: &IndexFile) -> Option<u64> {
+    let at = |place: usize| Some(u64::from_le_bytes(*file.bytes().get(place..)?.first_chunk()?));
+    at(usize::try_from(at(HEADER_BYTES + Section::Facts as usize * 16)?).ok()?.checked_add(8)?)
 }
 
 /// The checksum of a head, which has its place in it.

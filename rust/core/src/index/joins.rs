@@ -36,7 +36,7 @@ impl Joins {
         for (number, branch) in conjunction.branches.iter().enumerate().skip(1).rev() {
             let start = branch.path.edges.len();
             let mut inputs = Vec::new();
-            for leaf in conjunction.leaves.iter().filter(|leaf| leaf.branch == number) {
+            for leaf in conjunction.leaves.iter().filter(|leaf| leaf.branch == number && !leaf.follows) {
                 inputs.push(joins.input(operand(&leaf.atom)?, start, &leaf.atom.path)?);
             }
             for (below, join) in &done {

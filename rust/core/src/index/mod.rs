@@ -10,6 +10,7 @@ pub mod bulk;
 pub mod bytes;
 mod choice;
 mod columns;
+mod compiler;
 mod computed;
 mod error;
 pub mod file;
@@ -29,6 +30,7 @@ mod zones;
 
 pub use builder::SegmentBuilder;
 pub use columns::{Comparand, Comparands, Half, Value};
+pub use compiler::{Compiled, Compiler, Dialect};
 pub use computed::{Computed, Finding};
 pub use error::IndexFormatError;
 pub use segment::{ANY_STREAM, Filter, Segment, Signature, View};

@@ -81,6 +81,8 @@ pub(super) struct Meeting {
     pub(super) anchors: Keys,
     pub(super) places: Keys,
     pub(super) joins: Vec<u32>,
+    /// The last guards are exclusions: for each the key of its place, unless that is the document node.
+    pub(super) excluding: Vec<Option<u64>>,
 }
 
 /// Nothing is known of how they meet, or there is nothing to know.
@@ -201,7 +203,8 @@ impl Postings {
             let Some(meeting) = meetings.get(entry.meeting as usize).filter(|meeting| !meeting.joins.is_empty()) else {
                 continue;
             };
-            for key in std::iter::once(&entry.hanger.key).chain(&entry.guards).chain(&meeting.places) {
+            let guards = &entry.guards[..entry.guards.len() - meeting.excluding.len()];
+            for key in std::iter::once(&entry.hanger.key).chain(guards).chain(&meeting.places) {
                 let flag = if is_existence(*key) { flags::PLACES } else { flags::VALUE_PLACES };
                 node_flags[node_of(*key) as usize] |= flag;
             }
@@ -225,6 +228,7 @@ impl Numbering {
         let entries = || [&postings.probes, &postings.ranges, &postings.always].into_iter().flatten();
         let meetings = || postings.meetings.iter();
         let mut anchors: Vec<u64> = meetings().flat_map(|meeting| meeting.anchors.iter().copied()).collect();
+        anchors.extend(meetings().flat_map(|meeting| meeting.excluding.iter().flatten()));
         anchors.sort_unstable();
         anchors.dedup();
         let guards = entries().flat_map(|entry| entry.guards.iter().copied()).chain(anchors.iter().copied());
@@ -284,20 +288,24 @@ impl GuardTable<'_> {
             return run;
         }
         let posting = |key: &u64| numbering.posting(*key);
+        let nothing = Meeting::default();
+        let Meeting { anchors, places, joins, excluding } = meeting.unwrap_or(&nothing);
+        let (guards, excluded) = entry.guards.split_at(entry.guards.len() - excluding.len());
         let mut first = [NO_POSTING; FIRST_GUARDS];
-        for (place, key) in first.iter_mut().zip(&entry.guards) {
+        for (place, key) in first.iter_mut().zip(guards) {
             *place = posting(key);
         }
-        let more = entry.guards.get(FIRST_GUARDS..).unwrap_or_default();
+        let more = guards.get(FIRST_GUARDS..).unwrap_or_default();
         let list = if more.is_empty() && meeting.is_none() {
             NO_LIST
         } else {
-            let nothing = Meeting::default();
-            let Meeting { anchors, places, joins } = meeting.unwrap_or(&nothing);
-            let counts: [usize; GuardList::HEAD] = [more.len(), anchors.len(), places.len(), joins.len()];
+            let counts: [usize; GuardList::HEAD] =
+                [more.len(), anchors.len(), places.len(), joins.len(), 2 * excluded.len()];
             let mut list: Vec<u32> = counts.iter().map(|count| *count as u32).collect();
             list.extend(more.iter().chain(anchors).chain(places).map(posting));
             list.extend(joins);
+            let pairs = excluded.iter().zip(excluding);
+            list.extend(pairs.flat_map(|(key, place)| [posting(key), place.as_ref().map_or(NO_POSTING, posting)]));
             // Few different branches serve many rows.
             let lists = &mut self.lists;
             *self.known.entry(list).or_insert_with_key(|list| {

@@ -13,7 +13,10 @@ use crate::predicates::{PredicateIndex, Strings};
 use crate::xpath::ast::{Cell, ConstantRef, ExprId, Query};
 use crate::xpath::symbols::{NameTest, SymbolTable, Symbols};
 use bytemuck::{Pod, Zeroable};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -27,21 +30,26 @@ pub const ANY_STREAM: u32 = 0;
 pub struct SignatureRecord {
     pub(super) row: u32,
     pub(super) column: u32,
+    /// The roots of the normal form and of the filter as it is written.
     pub(super) root: ExprId,
+    pub(super) source: ExprId,
     pub(super) slots: u32,
     /// Where its zones start, or [`NO_ZONES`].
     pub(super) zone: u32,
     /// Which of the offered accesses is used, or [`NO_ACCESS`].
     pub(super) choice: u16,
-    /// [`PLAIN`] and [`HALVES`].
+    /// [`PLAIN`], [`HALVES`] and [`LOOKED_UP`].
     pub(super) marks: u16,
 }
 
-/// No predicate of the expression looks at positions and it is of moderate size.
+/// See [`is_plain`](crate::xpath::semantics::is_plain).
 pub(super) const PLAIN: u16 = 1;
 
 /// All constants fit in half the bytes.
 pub(super) const HALVES: u16 = 2;
+
+/// See [`Signature::is_looked_up`].
+pub(super) const LOOKED_UP: u16 = 4;
 
 /// No access is used: every document is checked.
 pub(super) const NO_ACCESS: u16 = 0xFFFF;
@@ -60,10 +68,12 @@ pub struct Signature {
     pub slots: u32,
     /// Which of the offered accesses leads to its rows; `None`: none, every document is checked.
     pub access: Option<u32>,
-    /// Whether no predicate looks at positions and the expression is of moderate size, so that it can be verified
-    /// node by node.
+    /// Whether the normal form can be verified node by node.
     pub plain: bool,
+    /// Whether its rows are found by their constants; else a document that leads to one leads to all.
+    pub is_looked_up: bool,
     root: ExprId,
+    source: ExprId,
     column: u32,
     are_halves: bool,
     zone: u32,
@@ -77,6 +87,8 @@ pub struct Segment {
     symbols: Symbols,
     streams: Vec<Box<str>>,
     prefixes: Vec<Box<str>>,
+    /// For warnings, made when first needed: by a hash of their form, the rows that are not looked up by constants.
+    pub(crate) unindexed: OnceLock<HashMap<u64, usize, FixedState>>,
 }
 
 impl Segment {
@@ -89,7 +101,14 @@ impl Segment {
         let symbols = read_symbols(image.section(Section::Symbols))?;
         let texts = |section| Ok(read_texts(image.section(section))?.into_iter().map(Box::from).collect());
         let (streams, prefixes) = (texts(Section::Streams)?, texts(Section::Prefixes)?);
-        Ok(Segment { number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed), image, symbols, streams, prefixes })
+        Ok(Segment {
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            image,
+            symbols,
+            streams,
+            prefixes,
+            unindexed: OnceLock::new(),
+        })
     }
 
     /// The image.
@@ -226,7 +245,7 @@ pub struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    /// The expression.
+    /// The expression as it is written.
     pub fn query(&self) -> Query<'_> {
         Query { cells: &self.cells, root: self.root }
     }
@@ -311,7 +330,9 @@ impl<'a> View<'a> {
             slots: record.slots,
             access: (record.choice != NO_ACCESS).then_some(u32::from(record.choice)),
             plain: record.marks & PLAIN != 0,
+            is_looked_up: record.marks & LOOKED_UP != 0,
             root: record.root,
+            source: record.source,
             column: record.column,
             are_halves: record.marks & HALVES != 0,
             zone: record.zone,
@@ -323,7 +344,13 @@ impl<'a> View<'a> {
         self.signature((self.records.partition_point(|record| record.row <= row) - 1) as u32)
     }
 
-    /// The expression of a signature, among the cells of all of them.
+    /// The expression of a signature as it is written, among the cells of all of them.
+    #[inline]
+    pub fn source(&self, signature: &Signature) -> Query<'a> {
+        Query { cells: self.cells, root: signature.source }
+    }
+
+    /// Its normal form.
     #[inline]
     pub fn query(&self, signature: &Signature) -> Query<'a> {
         Query { cells: self.cells, root: signature.root }
@@ -392,7 +419,7 @@ impl<'a> View<'a> {
         let mut constants = Vec::new();
         self.constants(&signature, row, &mut constants);
         let mut cells = Vec::new();
-        let root = self.query(&signature).extract(&mut cells);
+        let root = self.source(&signature).extract(&mut cells);
         Filter { row, signature, cells, root, constants }
     }
 }

@@ -3,7 +3,8 @@
 //! Subscriptions in bulk come from few forms. A scan splits a text into its literals and what is around them; where
 //! that was parsed before, the literals are the constants of the new expression, and parsing is skipped. The scan cuts
 //! literals exactly as the lexer does, so two texts with the same surroundings have the same tokens but for the
-//! literals. Only what parsed without error and with precisely these literals as its constants becomes a template.
+//! literals. Only what parsed without error and with precisely these literals as its constants becomes a template,
+//! and only if its normal form does not depend on their values.
 
 use crate::xpath::ast::{Constant, ConstantRef};
 use crate::xpath::parser::StaticContext;

@@ -10,10 +10,10 @@ use crate::budget::Budget;
 use crate::document::{Document, NodeId, NodeKind};
 use crate::index::{Comparand, Comparands, Signature, View, ZONE_ROWS, Zones};
 use crate::paths::{Edge, EdgeKind};
-use crate::pattern::{Atom, AtomTest, Pattern};
-use crate::xpath::ast::CompareOp;
-use crate::xpath::evaluate::compare_numbers;
+use crate::pattern::{Atom, AtomTest, Pattern, Value};
+use crate::xpath::ast::{CompareOp, ExprId};
 use crate::xpath::evaluate::number::to_number;
+use crate::xpath::evaluate::{Computed, Evaluator, compare_numbers};
 use crate::xpath::symbols::DocumentSymbols;
 use smallvec::SmallVec;
 use std::hint::black_box;
@@ -26,6 +26,8 @@ type Way = SmallVec<[Edge; 4]>;
 #[derive(Clone, Debug)]
 struct ColumnTest {
     way: Way,
+    /// What is computed at these nodes; none: their own values are compared.
+    value: Option<ExprId>,
     op: CompareOp,
     slot: u32,
 }
@@ -48,7 +50,7 @@ impl FlatPlan {
     /// The plan of a pattern, if it compares anything; `access` is its access predicate.
     pub(super) fn new(pattern: &Pattern, access: &[&Atom]) -> Option<FlatPlan> {
         let compared = |branch: &usize| {
-            let leaves = pattern.shared().filter(|leaf| leaf.branch == *branch);
+            let leaves = pattern.shared().filter(|leaf| leaf.branch == *branch && !leaf.follows);
             leaves.filter(|leaf| leaf.atom.test != AtomTest::Exists).count()
         };
         let branches = &pattern.first().branches;
@@ -57,9 +59,11 @@ impl FlatPlan {
         let residual = pattern.conjunctions.len() > 1 || !pattern.first().is_exact;
         let (needed, tests) = Default::default();
         let mut plan = FlatPlan { anchor: anchor[..].into(), needed, tests, access: None, residual };
-        for leaf in pattern.shared() {
+        for leaf in pattern.shared().filter(|leaf| !leaf.follows) {
+            let value = if let Some(Value::Of(expr)) = leaf.atom.value { Some(expr) } else { None };
+            let is_compared = leaf.atom.value.is_none() || (value.is_some() && leaf.atom.test != AtomTest::Exists);
             let (op, slot) = match leaf.atom.test {
-                _ if leaf.branch != number || leaf.atom.value.is_some() => {
+                _ if leaf.branch != number || !is_compared => {
                     plan.residual = true;
                     continue;
                 }
@@ -67,7 +71,7 @@ impl FlatPlan {
                     plan.needed.push(leaf.atom.path.edges[anchor.len()..].into());
                     continue;
                 }
-                AtomTest::Contains(_) | AtomTest::StartsWith(_) => {
+                AtomTest::Contains(_) | AtomTest::StartsWith(_) | AtomTest::OneOf(..) => {
                     plan.residual = true;
                     continue;
                 }
@@ -78,7 +82,7 @@ impl FlatPlan {
             if op == CompareOp::Equal && access == [&leaf.atom] {
                 plan.access = Some(plan.tests.len());
             }
-            plan.tests.push(ColumnTest { way: leaf.atom.path.edges[anchor.len()..].into(), op, slot });
+            plan.tests.push(ColumnTest { way: leaf.atom.path.edges[anchor.len()..].into(), value, op, slot });
         }
         (!plan.tests.is_empty()).then_some(plan)
     }
@@ -112,15 +116,23 @@ pub(super) struct FlatView {
 
 impl FlatView {
     /// Looks everything up; none if that costs too much.
-    pub(super) fn new(
+    pub(super) fn new<'a>(
         plan: &FlatPlan,
-        view: &View<'_>,
-        document: &Document,
-        symbols: &DocumentSymbols,
+        view: &View<'a>,
+        signature: &Signature,
+        evaluator: &mut Evaluator<'a>,
         scratch: &mut Scratch,
         budget: &mut Budget,
     ) -> Option<FlatView> {
         let Scratch { anchors, nodes, next, .. } = scratch;
+        let (document, symbols) = (evaluator.document(), evaluator.symbols());
+        let seen_of = |text: &str| Seen { string: view.find_string(text), number: to_number(text) };
+        // Those of computed values are the same in all rows.
+        let mut constants = Vec::new();
+        if plan.tests.iter().any(|test| test.value.is_some()) {
+            view.constants(signature, signature.rows.start, &mut constants);
+        }
+        let least = budget.left() / 2;
         anchors.clear();
         anchors.push(0);
         select(&plan.anchor, document, symbols, anchors, next, budget)?;
@@ -142,19 +154,31 @@ impl FlatView {
                 nodes.clear();
                 nodes.push(*anchor);
                 select(&test.way, document, symbols, nodes, next, budget)?;
-                let text: usize = nodes.iter().map(|node| document.string_value(*node).len()).sum();
-                if text as u64 / BYTES_OF_A_UNIT > budget.left() / 2 {
-                    return None;
+                let before = found.seen.len();
+                if let Some(expr) = test.value {
+                    for node in nodes.iter() {
+                        evaluator.allow(budget.left().saturating_sub(least));
+                        let value = evaluator.computed(view.query(signature), expr, &constants, *node);
+                        budget.charge(evaluator.cost());
+                        match value.ok()? {
+                            Some(Computed::Number(number)) => found.seen.push(Seen { string: None, number }),
+                            Some(Computed::Texts(texts)) => found.seen.extend(texts.iter().map(|text| seen_of(text))),
+                            None => {}
+                        }
+                    }
+                } else {
+                    let text: usize = nodes.iter().map(|node| document.string_value(*node).len()).sum();
+                    if text as u64 / BYTES_OF_A_UNIT > budget.left() / 2 {
+                        return None;
+                    }
+                    budget.charge(text as u64 / BYTES_OF_A_UNIT);
+                    found.seen.extend(nodes.iter().map(|node| seen_of(document.string_value(*node))));
                 }
-                budget.charge(text as u64 / BYTES_OF_A_UNIT);
-                found.seen.extend(nodes.iter().map(|node| {
-                    let text = document.string_value(*node);
-                    Seen { string: view.find_string(text), number: to_number(text) }
-                }));
+                let count = found.seen.len() - before;
                 found.ends.push(found.seen.len() as u32);
-                marks += if nodes.len() > 1 { nodes.len() * MARKS_OF_A_VALUE } else { 0 };
+                marks += if count > 1 { count * MARKS_OF_A_VALUE } else { 0 };
                 // A comparison over no nodes is false for every constant.
-                every = !nodes.is_empty();
+                every = count > 0;
                 if !every {
                     break;
                 }

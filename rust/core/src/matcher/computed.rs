@@ -1,13 +1,14 @@
 //! Values that are computed at the nodes of a path, once for all subscriptions that compare them.
 
+use super::bits::BitSet;
 use super::postings::{Index, Walker};
 use super::probes::{Probe, SharedPatterns};
 use crate::budget::Budget;
-use crate::document::{Document, NodeId};
+use crate::document::NodeId;
 use crate::index::Finding;
 use crate::paths::{StateId, TrieNode};
-use crate::xpath::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
-use crate::xpath::symbols::DocumentSymbols;
+use crate::predicates::{NO_POSTING, Posting, PredicateIndex};
+use crate::xpath::evaluate::{Computed, EvaluateError, Evaluator};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -19,10 +20,9 @@ const SHARE_OF_ALL: u64 = 4;
 const BYTES_OF_A_UNIT: u64 = 16;
 
 /// What values are computed with.
-pub(super) struct Source<'a> {
-    pub(super) document: &'a Document,
-    pub(super) symbols: &'a DocumentSymbols,
-    pub(super) budget: &'a mut Budget,
+pub(super) struct Source<'a, 'b> {
+    pub(super) evaluator: Evaluator<'a>,
+    pub(super) budget: &'b mut Budget,
 }
 
 /// What is known of the values of one document.
@@ -35,6 +35,8 @@ pub(super) struct Computing {
     counts: HashMap<(u32, NodeId), u32, FixedState>,
     /// Where values would have been computed that cost too much.
     unknown: Vec<TrieNode>,
+    /// The postings of these: whether they hold is not known.
+    doubted: BitSet,
 }
 
 impl Computing {
@@ -42,7 +44,10 @@ impl Computing {
         self.costs.clear();
         self.cost = 0;
         self.counts.clear();
-        self.unknown.clear();
+        if !self.unknown.is_empty() {
+            self.unknown.clear();
+            self.doubted.clear();
+        }
     }
 
     /// What a value may still cost.
@@ -59,71 +64,82 @@ impl Computing {
         budget.charge(cost);
     }
 
+    /// Ends a walk: postings that are not known count as hit, so that no guard closes because of them.
+    pub(super) fn finish(&mut self, predicates: &PredicateIndex<'_>, hit: &mut BitSet) {
+        if self.unknown.is_empty() {
+            return;
+        }
+        self.unknown.sort_unstable();
+        self.unknown.dedup();
+        self.doubted.reserve(predicates.posting_count());
+        for posting in predicates.postings_at(&self.unknown) {
+            self.doubted.insert(posting);
+            hit.insert(posting);
+        }
+    }
+
     /// Where values were asked for that cost too much, in order: whoever waits for these has to be verified.
-    pub(super) fn unknown(&self) -> Vec<TrieNode> {
-        let mut unknown = self.unknown.clone();
-        unknown.sort_unstable();
-        unknown.dedup();
-        unknown
+    pub(super) fn unknown(&self) -> &[TrieNode] {
+        &self.unknown
+    }
+
+    /// Whether one of some postings is not known.
+    #[inline]
+    pub(super) fn doubts<'p>(&self, mut postings: impl Iterator<Item = &'p Posting>) -> bool {
+        !self.unknown.is_empty() && postings.any(|posting| *posting != NO_POSTING && self.doubted.contains(*posting))
     }
 }
 
 impl Walker {
     /// Computes the values that are asked for at a node in this state, and looks them up.
     #[cold]
-    pub(super) fn compute<'s>(
+    pub(super) fn compute<'a, 's>(
         &mut self,
-        index: &Index<'_>,
+        index: &Index<'a>,
         state: StateId,
         node: NodeId,
-        source: &mut Source<'_>,
+        source: &mut Source<'a, '_>,
         patterns: &impl SharedPatterns<'s>,
     ) {
-        let document = source.document;
-        let numbers = self.paths.attached(state).computed.clone();
-        for number in numbers {
+        for at in 0..self.paths.attached(state).computed.len() {
+            let number = self.paths.attached(state).computed[at];
             let class = self.paths.computed_class(number);
             let state = self.step(index, state, class);
-            let is_known = self.paths.attached(state).stamp == self.document_number;
-            self.arrive(state, node);
             let finding = index.computed.finding(number);
-            if finding == Finding::Once && is_known {
+            if finding == Finding::Once && self.paths.attached(state).stamp == self.document_number {
                 continue;
             }
+            let probe = |value, number| Probe { state, node, last: None, value, number };
             if finding == Finding::Counted {
-                let parent = document.node(node).parent;
+                let parent = source.evaluator.document().node(node).parent;
                 let count = self.computing.counts.entry((number, parent)).or_insert(0);
                 *count += 1;
                 let place = f64::from(*count);
-                self.look_up(index, &Probe { state, node, last: None, value: "", number: Some(place) }, patterns);
+                self.arrive(state, node);
+                self.look_up(index, &probe("", Some(place)), patterns);
                 continue;
             }
             let allowance = self.computing.allowance(number, source.budget);
             let (query, constants) = index.computed.get(number, &index.strings);
-            let mut evaluator = Evaluator::new(document, source.symbols, allowance);
-            let value = if allowance == 0 {
-                Err(EvaluateError::CostLimit { limit: 0 })
-            } else {
-                evaluator.value(query, &constants, NodeRef::tree(node))
+            source.evaluator.allow(allowance);
+            let (value, mut cost) = match allowance {
+                0 => (Err(EvaluateError::CostLimit { limit: 0 }), 0),
+                _ => (source.evaluator.computed(query, query.root, &constants, node), source.evaluator.cost()),
             };
-            let mut cost = evaluator.cost();
-            let mut look_up = |value: &str, number: Option<f64>| {
-                self.look_up(index, &Probe { state, node, last: None, value, number }, patterns);
-                value.len() as u64 / BYTES_OF_A_UNIT
-            };
-            match value {
-                Ok(Value::String(text)) => cost += look_up(&text, None),
-                Ok(Value::Number(number)) => cost += look_up("", Some(number)),
-                Ok(Value::Nodes(nodes)) => {
-                    for node in nodes {
-                        cost += 1 + if node.is_namespace() {
-                            look_up(evaluator.string_value(node), None)
-                        } else {
-                            look_up(document.string_value(node.id()), None)
-                        };
+            match &value {
+                // A value that ends in a dynamic error does not even exist.
+                Ok(None) => {}
+                Ok(Some(Computed::Number(number))) => {
+                    self.arrive(state, node);
+                    self.look_up(index, &probe("", Some(*number)), patterns);
+                }
+                Ok(Some(Computed::Texts(texts))) => {
+                    self.arrive(state, node);
+                    for text in texts {
+                        self.look_up(index, &probe(text, None), patterns);
+                        cost += 1 + text.len() as u64 / BYTES_OF_A_UNIT;
                     }
                 }
-                Ok(Value::Boolean(_)) => {}
                 Err(_) => self.computing.unknown.extend_from_slice(self.paths.nodes(state)),
             }
             self.computing.charge(number, cost, source.budget);

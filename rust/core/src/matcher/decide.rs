@@ -12,7 +12,7 @@ use super::verify::Verifier;
 use crate::budget::Budget;
 use crate::document::Document;
 use crate::index::{Signature, View};
-use crate::predicates::{GuardList, NO_POSTING, Posting, PredicateIndex, RowRun};
+use crate::predicates::{Guard, GuardList, NO_POSTING, Posting, PredicateIndex, RowRun};
 use crate::xpath::ast::ConstantRef;
 use crate::xpath::symbols::DocumentSymbols;
 use foldhash::fast::FixedState;
@@ -48,6 +48,9 @@ impl std::ops::AddAssign for RowCounts {
 /// Runs shorter than this are verified row by row: looking up values for columns would cost more.
 const MIN_COLUMNAR_ROWS: usize = 4;
 
+/// So many rows of one signature in a row are worth an evaluation for all of them.
+const MIN_GROUP_ROWS: usize = 16;
+
 /// Runs that are judged together; at most 256.
 const DECIDE_BATCH: usize = 64;
 
@@ -71,12 +74,13 @@ pub(super) fn leads_to(index: &Index<'_>, walker: &Walker, row: u32) -> bool {
     let hit = walker.candidates().flat_map(|(_, candidates)| candidates);
     let hit = hit.map(|candidate| &predicates.runs[candidate.run as usize]);
     let is_open = |run: &RowRun| {
-        let list = predicates.list(predicates.guard(run).list);
+        let guard = predicates.guard(run);
         let (test, _) = Test::new(run, predicates, view);
-        test.passes(&walker.hit) && !matches!(Passage::behind(run, list, walker), Passage::Closed)
+        test.passes(&walker.hit)
+            && !matches!(Passage::behind(run, guard, predicates.list(guard.list), walker), Passage::Closed)
     };
     walker.found.satisfied.iter().any(|subscriptions| subscriptions.contains(&subscription))
-        || predicates.waiting(&walker.computing.unknown()).any(|run| run.rows().contains(&row))
+        || predicates.waiting(walker.computing.unknown()).any(|run| run.rows().contains(&row))
         || without_posting(predicates, walker).chain(hit).filter(|run| run.rows().contains(&row)).any(is_open)
 }
 
@@ -96,10 +100,19 @@ enum Passage {
 impl Passage {
     /// Where the first guards have said nothing against it.
     #[inline]
-    fn behind(run: &RowRun, list: GuardList<'_>, walker: &Walker) -> Passage {
+    fn behind(run: &RowRun, guard: &Guard, list: GuardList<'_>, walker: &Walker) -> Passage {
         let open = if run.is_decided() { Passage::Decided } else { Passage::Open };
         if !list.guards.iter().all(|posting| walker.hit.contains(*posting)) {
             return Passage::Closed;
+        }
+        if walker.computing.doubts(guard.first.iter().chain(list.guards).chain(list.exclusions)) {
+            return Passage::Open;
+        }
+        let mut excluded = list.exclusions.chunks_exact(2).filter(|pair| walker.hit.contains(pair[0])).peekable();
+        if excluded.peek().is_some() {
+            // Of several nodes, one may be free of what is excluded.
+            let is_closed = excluded.any(|pair| pair[1] == NO_POSTING || !walker.repeated.contains(pair[1]));
+            return if is_closed { Passage::Closed } else { Passage::Open };
         }
         let unique = list.anchors.iter().take_while(|anchor| !walker.repeated.contains(**anchor)).count();
         if run.is_conjunctive() && unique == list.anchors.len() {
@@ -118,6 +131,8 @@ pub(super) struct Kept {
     flat_plans: HashMap<u32, Option<Arc<FlatPlan>>, FixedState>,
     /// What the plans see in the document.
     flat_views: HashMap<u32, Option<FlatView>, FixedState>,
+    /// Whether the document may satisfy any row of a signature.
+    possible: HashMap<u32, bool, FixedState>,
     scratch: Scratch,
 }
 
@@ -152,8 +167,9 @@ pub(super) struct Decider<'a> {
     predicates: PredicateIndex<'a>,
     /// What the document hits.
     walker: &'a Walker,
+    /// Whether all computed values are known.
+    is_sure: bool,
     document: &'a Document,
-    symbols: &'a DocumentSymbols,
     kept: &'a mut Kept,
     verifier: Verifier<'a>,
     budget: &'a mut Budget,
@@ -162,6 +178,8 @@ pub(super) struct Decider<'a> {
     batch: Vec<(Signature, u32)>,
     constants: Vec<ConstantRef<'a>>,
     held: Vec<u32>,
+    /// The signature whose rows were to be verified last, how many of them, and whether any may be satisfied.
+    streak: (u32, usize, bool),
     /// Candidates that are not decided by what is asked first. They wait, so that little else is read while tests are.
     pairs: Vec<Paired>,
     others: Vec<(Posting, &'a RowRun)>,
@@ -182,13 +200,14 @@ impl<'a> Decider<'a> {
     ) -> Decider<'a> {
         kept.joiner.clear();
         kept.flat_views.clear();
+        kept.possible.clear();
         kept.wanted_lists.clear(index.predicates.posting_count());
         Decider {
             view: index.view,
             predicates: index.predicates,
             walker,
+            is_sure: walker.computing.unknown().is_empty(),
             document,
-            symbols,
             kept,
             verifier: Verifier::new(document, symbols),
             budget,
@@ -196,6 +215,7 @@ impl<'a> Decider<'a> {
             batch: Vec::new(),
             constants: Vec::new(),
             held: Vec::new(),
+            streak: (u32::MAX, 0, true),
             pairs: Vec::new(),
             others: Vec::new(),
             tally: None,
@@ -233,7 +253,7 @@ impl<'a> Decider<'a> {
             let (test, _) = Test::new(run, &predicates, &view);
             if !test.passes(&walker.hit) {
                 self.out.rows.guarded += 1;
-            } else if test.decides(&walker.repeated) {
+            } else if test.decides(&walker.repeated) && self.is_sure {
                 self.decided(test.subscription);
             } else {
                 self.others.push((NO_POSTING, run));
@@ -263,7 +283,7 @@ impl<'a> Decider<'a> {
             return;
         }
         let mut waiting: Vec<(u32, u32)> = Vec::new();
-        for run in self.predicates.waiting(&unknown) {
+        for run in self.predicates.waiting(unknown) {
             waiting.extend(run.rows().map(|row| (run.signature, row)));
         }
         waiting.sort_unstable();
@@ -285,7 +305,7 @@ impl<'a> Decider<'a> {
         let (mut decided_count, mut other_count) = (0, 0);
         for (at, test) in tests.iter().enumerate() {
             let passes = test.passes(&self.walker.hit);
-            let decides = test.decides(&self.walker.repeated);
+            let decides = test.decides(&self.walker.repeated) & self.is_sure;
             decided[decided_count] = at as u8;
             decided_count += usize::from(passes & decides);
             others[other_count] = at as u8;
@@ -304,7 +324,7 @@ impl<'a> Decider<'a> {
             if self.tally.is_some() && !self.matters(runs[candidate.run as usize].rows()) {
                 continue;
             }
-            match candidate.pair {
+            match candidate.pair.filter(|_| self.is_sure) {
                 Some(pair) => {
                     let guard = test.first_guard();
                     self.kept.wanted_lists.want_all([candidate.access, guard]);
@@ -332,7 +352,7 @@ impl<'a> Decider<'a> {
         let lists: Vec<_> = guards.iter().map(|guard| predicates.list(guard.list)).collect();
         let mut joined = Vec::new();
         for (((access, run), guard), list) in others.into_iter().zip(guards).zip(lists) {
-            match Passage::behind(run, list, self.walker) {
+            match Passage::behind(run, guard, list, self.walker) {
                 Passage::Joined { unique } => {
                     let operands = Operands { access, guard, list, unique };
                     self.kept.wanted_lists.want_all(operands.wanted());
@@ -414,7 +434,26 @@ impl<'a> Decider<'a> {
     }
 
     fn verify(&mut self, signature: u32, rows: Range<u32>) {
-        self.pending.extend(rows.map(|row| (signature, row)));
+        if self.is_possible(signature, rows.len()) {
+            self.pending.extend(rows.map(|row| (signature, row)));
+        }
+    }
+
+    /// Whether so many rows of a signature may be satisfied. Where many are to be verified, the conditions without
+    /// constants are decided once for all.
+    #[inline]
+    fn is_possible(&mut self, number: u32, rows: usize) -> bool {
+        let (last, count, is_possible) = &mut self.streak;
+        if *last != number {
+            (*last, *count, *is_possible) = (number, 0, true);
+        }
+        if *count < MIN_GROUP_ROWS && *count + rows >= MIN_GROUP_ROWS {
+            let query = self.view.query(&self.view.signature(number));
+            *is_possible =
+                *self.kept.possible.entry(number).or_insert_with(|| self.verifier.may_hold(query, self.budget));
+        }
+        *count += rows;
+        *is_possible
     }
 
     /// Verifies the pending rows. What it reads of the index is scattered over memory, so it reads the same part of
@@ -452,8 +491,7 @@ impl<'a> Decider<'a> {
     fn refine(&mut self, run: &RowRun, rows: Range<u32>) -> bool {
         let view = self.view;
         let signature = view.signature(run.signature);
-        let Kept { flat_plans, flat_views, scratch, .. } = &mut *self.kept;
-        let plan = flat_plans.entry(run.signature).or_insert_with(|| {
+        let plan = self.kept.flat_plans.entry(run.signature).or_insert_with(|| {
             let mut constants = Vec::new();
             view.constants(&signature, signature.rows.start, &mut constants);
             let pattern = view.pattern(&signature, &constants);
@@ -461,9 +499,13 @@ impl<'a> Decider<'a> {
             FlatPlan::new(&pattern, &access).map(Arc::new)
         });
         let Some(plan) = plan.clone() else { return false };
-        let seen = flat_views
-            .entry(run.signature)
-            .or_insert_with(|| FlatView::new(&plan, &view, self.document, self.symbols, scratch, self.budget));
+        if plan.residual && !self.is_possible(run.signature, rows.len()) {
+            return true;
+        }
+        let Kept { flat_views, scratch, .. } = &mut *self.kept;
+        let seen = flat_views.entry(run.signature).or_insert_with(|| {
+            FlatView::new(&plan, &view, &signature, &mut self.verifier.evaluator, scratch, self.budget)
+        });
         let Some(seen) = seen.as_ref().filter(|_| self.budget.allowance() > 0) else { return false };
         self.out.rows.columnar += rows.len() as u64;
         let mut held = std::mem::take(&mut self.held);

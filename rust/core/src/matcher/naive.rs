@@ -1,6 +1,6 @@
 //! The naive matcher: every expression, one after the other, by the exact evaluator. The oracle of all others.
 //!
-//! It shares the evaluator and the axes with those that it judges. That these are right is for oracles outside of the core to
+//! It evaluates filters as they are written, not their normal forms. It shares the evaluator and the axes with those that it judges. That these are right is for oracles outside of the core to
 //! say: the tests compare it with libxml2 and with an evaluator in Python.
 
 use super::postponed;
@@ -24,7 +24,7 @@ pub fn match_document(snapshot: &Snapshot, document: &Document, stream: Option<&
         let mut satisfied = Vec::new();
         for signature in 0..view.signature_count() {
             let signature = view.signature(signature);
-            let root = view.query(&signature).extract(&mut cells);
+            let root = view.source(&signature).extract(&mut cells);
             let query = Query { cells: &cells, root };
             for row in signature.rows.clone() {
                 view.constants(&signature, row, &mut constants);

@@ -11,6 +11,7 @@ use crate::document::{Document, NodeId, NodeKind};
 use crate::index::{Computed, Segment, View};
 use crate::paths::{Class, DEAD, PathCache, StateId, Trie, TrieNode};
 use crate::predicates::{NO_POSTING, Patterns, Posting, PredicateIndex, RangeList, Strings, flags};
+use crate::xpath::evaluate::Evaluator;
 use crate::xpath::symbols::DocumentSymbols;
 use std::hint::select_unpredictable;
 use std::sync::OnceLock;
@@ -149,7 +150,7 @@ impl Walker {
         let start = self.start(index);
         self.open.clear();
         self.open.push(start);
-        let mut source = ComputedSource { document, symbols, budget };
+        let mut source = ComputedSource { evaluator: Evaluator::new(document, symbols, 0), budget };
         if self.paths.attached(start).flags & flags::COMPUTED != 0 {
             self.compute(index, start, 0, &mut source, &patterns);
         }
@@ -197,6 +198,7 @@ impl Walker {
         }
         self.probe(index, document, &patterns);
         self.compare_numbers(index);
+        self.computing.finish(predicates, &mut self.hit);
     }
 
     fn begin(&mut self, posting_count: usize) {

@@ -17,6 +17,8 @@ use std::cell::Cell;
 
 /// Nodes that the depth-first attempt may visit per row.
 const VISITS: u64 = 4096;
+/// An attempt that costs more is compared with the evaluator.
+const LONG_ATTEMPT: u64 = 96;
 /// So many bytes of text are read for what a unit of the budget costs.
 const BYTES_OF_A_UNIT: u64 = 16;
 
@@ -33,6 +35,19 @@ impl From<Spent> for GiveUp {
 pub(super) struct Verifier<'d> {
     /// One for all rows, which thereby share subexpressions.
     pub(super) evaluator: Evaluator<'d>,
+    /// The root of the last expression whose attempt visited many nodes, and how the evaluator has done since.
+    rival: Rival,
+}
+
+/// Rows of one signature may share what costs most, such as the nodes of `//s[not(@d)]`, and only the evaluator keeps
+/// that. So it gets the rows that follow a long attempt, for as long as it is cheaper.
+#[derive(Clone, Copy, Default)]
+struct Rival {
+    root: Option<ExprId>,
+    /// What the attempt cost.
+    cost: u64,
+    /// How often the evaluator cost more; the first time it computes what is shared.
+    losses: u8,
 }
 
 /// The depth-first attempt at one row.
@@ -58,7 +73,7 @@ enum Goal<'g, 'a> {
 
 impl<'d> Verifier<'d> {
     pub(super) fn new(document: &'d Document, symbols: &'d DocumentSymbols) -> Self {
-        Verifier { evaluator: Evaluator::new(document, symbols, 0) }
+        Verifier { evaluator: Evaluator::new(document, symbols, 0), rival: Rival::default() }
     }
 
     /// Whether the document satisfies the expression; charges the budget.
@@ -75,12 +90,17 @@ impl<'d> Verifier<'d> {
         if budget.allowance() == 0 {
             return Err(EvaluateError::CostLimit { limit: budget.limit() });
         }
-        if plain {
+        let is_same = self.rival.root == Some(query.root);
+        if plain && !(is_same && self.rival.losses < 2) {
             let text = budget.allowance().saturating_mul(BYTES_OF_A_UNIT);
             let (visits, left) = (Visits::new(VISITS), Cell::new(text));
             let attempt = Attempt { evaluator: &self.evaluator, query, constants, visits, text: left };
             let outcome = attempt.boolean(query.root, 0);
-            budget.charge(VISITS - attempt.visits.left() + (text - attempt.text.get()) / BYTES_OF_A_UNIT);
+            let cost = VISITS - attempt.visits.left();
+            budget.charge(cost + (text - attempt.text.get()) / BYTES_OF_A_UNIT);
+            if cost > LONG_ATTEMPT && !is_same {
+                self.rival = Rival { root: Some(query.root), cost, losses: 0 };
+            }
             if let Ok(held) = outcome {
                 return Ok(held);
             }
@@ -88,7 +108,19 @@ impl<'d> Verifier<'d> {
         self.evaluator.allow(budget.allowance());
         let outcome = self.evaluator.boolean(query, constants);
         budget.charge(self.evaluator.cost());
+        if is_same && self.evaluator.cost() >= self.rival.cost {
+            self.rival.losses = self.rival.losses.saturating_add(1);
+        }
         outcome
+    }
+
+    /// Whether the document may satisfy the expression with any constants; charges the budget.
+    pub(super) fn may_hold(&mut self, query: Query<'d>, budget: &mut Budget) -> bool {
+        // It is for many rows, but must leave them their turns.
+        self.evaluator.allow(budget.allowance().saturating_mul(16).min(budget.left() / 16));
+        let outcome = self.evaluator.may_hold(query);
+        budget.charge(self.evaluator.cost());
+        outcome != Ok(false)
     }
 }
 

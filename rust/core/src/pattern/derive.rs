@@ -1,14 +1,13 @@
 //! From an expression to its pattern.
 
+use super::parts::{Part, Parts};
 use super::value::{Value, is_constant, own_slots};
-use super::{Atom, AtomTest, Branch, Conjunction, Leaf, Pattern, TOP, constant_class};
+use super::{Atom, AtomTest, Branch, Conjunction, Exclusion, Leaf, Pattern, TOP, constant_class};
 use crate::paths::LinearPath;
 use crate::xpath::ast::{Axis, CompareOp, ConstantRef, Expr, ExprId, Function, ListId, NONE, PathStart, Query, StepId};
 use crate::xpath::semantics::{Type, static_type};
 use smallvec::smallvec;
 
-/// Most leaves of all conjunctions together: what follows from what is asked for all pairs.
-const MAX_LEAVES: usize = 128;
 /// Of more branches nothing is known: each conjunction has a copy of them.
 const MAX_BRANCHES: usize = 128;
 
@@ -17,92 +16,15 @@ pub(super) fn derive(query: &Query<'_>, constants: &[ConstantRef<'_>]) -> Patter
     let mut deriver = Deriver { query, constants, branches: vec![top] };
     let parts = deriver.holds(query.root, Some(&Place::default())).0;
     let count = parts.len();
-    let conjunctions = parts.into_iter().enumerate().map(|(number, Part { leaves, is_exact })| {
+    let conjunctions = parts.into_iter().enumerate().map(|(number, Part { leaves, mut exclusions, is_exact })| {
         let is_last = number + 1 == count;
         let branches = if is_last { std::mem::take(&mut deriver.branches) } else { deriver.branches.clone() };
-        let mut conjunction = Conjunction { leaves, branches, is_exact };
+        exclusions.retain(|_| is_exact);
+        let mut conjunction = Conjunction { leaves, branches, is_exact: is_exact && exclusions.is_empty(), exclusions };
         conjunction.simplify();
         conjunction
     });
     Pattern { conjunctions: conjunctions.collect() }
-}
-
-/// A conjunction under construction; all have the same branches.
-#[derive(Clone, Debug)]
-struct Part {
-    leaves: Vec<Leaf>,
-    is_exact: bool,
-}
-
-/// A disjunction of conjunctions.
-struct Parts(Vec<Part>);
-
-impl Parts {
-    /// Of something that holds everywhere, or of which nothing is known.
-    fn empty(is_exact: bool) -> Parts {
-        Parts(vec![Part { leaves: Vec::new(), is_exact }])
-    }
-
-    fn leaf_count(&self) -> usize {
-        self.0.iter().map(|part| part.leaves.len()).sum()
-    }
-
-    fn inexact(mut self) -> Parts {
-        self.0.iter_mut().for_each(|part| part.is_exact = false);
-        self
-    }
-
-    /// Adds a leaf to each conjunction; if there is no room, they are necessary without it, too.
-    fn add(&mut self, leaf: &Leaf) {
-        let has_room = self.leaf_count() + self.0.len() <= MAX_LEAVES;
-        for part in &mut self.0 {
-            part.is_exact &= has_room;
-            part.leaves.extend(has_room.then(|| leaf.clone()));
-        }
-    }
-
-    /// How much is asked for: the least selective of the most selective leaves. Smaller is more.
-    fn rank(&self) -> u32 {
-        let of_part = |part: &Part| part.leaves.iter().map(|leaf| leaf.atom.rank().0).min().unwrap_or(u32::MAX);
-        self.0.iter().map(of_part).max().unwrap_or(u32::MAX)
-    }
-
-    /// Where one or the other holds.
-    fn or(mut self, other: Parts) -> Parts {
-        self.0.extend(other.0);
-        if self.0.iter().any(|part| part.leaves.is_empty()) {
-            return Parts::empty(self.0.iter().any(|part| part.leaves.is_empty() && part.is_exact));
-        }
-        if self.leaf_count() > MAX_LEAVES {
-            self = self.inexact();
-            for part in &mut self.0 {
-                part.leaves.sort_by_key(|leaf| (leaf.atom.value.is_some(), leaf.atom.rank()));
-                part.leaves.truncate(1);
-            }
-        }
-        if self.0.len() > MAX_LEAVES { Parts::empty(false) } else { self }
-    }
-
-    /// Where both hold.
-    fn and(mut self, other: Parts) -> Parts {
-        let count = self.leaf_count() * other.0.len() + other.leaf_count() * self.0.len();
-        if count > MAX_LEAVES {
-            // Less is necessary, too.
-            return if self.rank() <= other.rank() { self.inexact() } else { other.inexact() };
-        }
-        if let [other] = &other.0[..] {
-            for part in &mut self.0 {
-                part.leaves.extend_from_slice(&other.leaves);
-                part.is_exact &= other.is_exact;
-            }
-            return self;
-        }
-        let both = |a: &Part, b: &Part| Part {
-            leaves: a.leaves.iter().chain(&b.leaves).cloned().collect(),
-            is_exact: a.is_exact && b.is_exact,
-        };
-        Parts(self.0.iter().flat_map(|a| other.0.iter().map(move |b| both(a, b))).collect())
-    }
 }
 
 /// The nodes at which an expression is asked for.
@@ -151,7 +73,75 @@ impl Deriver<'_, '_> {
             Expr::Compare(op, a, b) => self.compare(op, a, b, at),
             Expr::Union(..) | Expr::Path(..) | Expr::Filter(..) => self.nodes(expr, at, AtomTest::Exists).0,
             Expr::Call(function, arguments) => self.call(function, arguments, at),
+            Expr::Hinted(hint, condition) => self.hinted(hint, condition, at),
+            Expr::General(op, a, b) => self.general(op, a, b, at),
+            Expr::Value(_, a, b) | Expr::Order(_, a, b) => {
+                let a = self.not_empty(a, at);
+                a.and(self.not_empty(b, at))
+            }
             _ => Parts::empty(false),
+        }
+    }
+
+    /// A condition with what follows from it.
+    fn hinted(&mut self, hint: ExprId, condition: ExprId, at: Option<&Place>) -> Parts {
+        let (mut hints, own) = (self.holds(hint, at), self.holds(condition, at));
+        let is_decided = hints.0.len() == 1 && own.0.iter().all(|part| part.is_exact);
+        for part in &mut hints.0 {
+            part.is_exact = is_decided;
+            part.leaves.iter_mut().for_each(|leaf| leaf.follows |= is_decided);
+        }
+        // The alternatives of a list say more than that the value is there.
+        if hints.0.len() > 1 { hints } else { own.and(hints) }
+    }
+
+    /// Where a condition is not true: an exclusion, if one posting says where it is.
+    fn negated(&mut self, condition: ExprId, at: Option<&Place>) -> Option<Parts> {
+        let (place, before) = (at?, self.branches.len());
+        let Parts(mut parts) = self.holds(condition, at);
+        let branches = self.branches.clone();
+        self.branches.truncate(before);
+        let Part { leaves, .. } =
+            parts.pop().filter(|part| parts.is_empty() && part.is_exact && part.exclusions.is_empty())?;
+        let mut inner = Conjunction { leaves, branches, is_exact: true, exclusions: Vec::new() };
+        inner.simplify();
+        inner.leaves.retain(|leaf| !leaf.follows);
+        let atom = inner.leaves.pop().filter(|leaf| inner.leaves.is_empty() && leaf.atom.test.is_posting())?.atom;
+        let mut found = Parts::empty(true);
+        // Predicates do not pass their errors on. Anything else has to be false, not unknown.
+        if self.query.facts(condition).can_fail() && !matches!(self.query.expr(condition), Expr::Path(..)) {
+            let is_here = atom.value.is_some() && atom.path.edges == place.path.edges;
+            if !is_here || matches!(self.query.expr(condition), Expr::General(..)) {
+                return None;
+            }
+            found.add(&place.leaf(atom.value.clone(), AtomTest::Exists));
+        }
+        found.0[0].exclusions.push(Exclusion { atom, place: place.path.clone() });
+        Some(found)
+    }
+
+    /// What has to be there so that an expression is not the empty sequence.
+    fn not_empty(&mut self, expr: ExprId, at: Option<&Place>) -> Parts {
+        match self.query.expr(expr) {
+            Expr::Cast(_, _, a) | Expr::Minus(a) | Expr::Each(a, _) | Expr::Map(a, _) | Expr::Key(_, _, a) => {
+                self.not_empty(a, at)
+            }
+            Expr::Calculate(_, a, b) => {
+                let a = self.not_empty(a, at);
+                a.and(self.not_empty(b, at))
+            }
+            _ => self.nodes(expr, at, AtomTest::Exists).0.inexact(),
+        }
+    }
+
+    /// A general comparison that the normal form has left: of a sequence that is computed with a string, for example.
+    fn general(&mut self, op: CompareOp, a: ExprId, b: ExprId, at: Option<&Place>) -> Parts {
+        let found = self.not_empty(a, at);
+        match (op, self.query.expr(b)) {
+            (CompareOp::Equal, Expr::StringConstant(slot)) if static_type(*self.query, a).is_sequence() => {
+                self.computed(found, a, AtomTest::StringEqual(slot), at)
+            }
+            _ => found.and(self.not_empty(b, at)),
         }
     }
 
@@ -163,7 +153,7 @@ impl Deriver<'_, '_> {
                 let ((a, is_tested), (b, also)) = (self.nodes(a, at, test), self.nodes(b, at, test));
                 (a.or(b), is_tested && also)
             }
-            Expr::Filter(primary, _) => {
+            Expr::Filter(primary, _) | Expr::Intersect(primary, _) | Expr::Except(primary, _) => {
                 let (found, is_tested) = self.nodes(primary, at, test);
                 (found.inexact(), is_tested)
             }
@@ -272,6 +262,7 @@ impl Deriver<'_, '_> {
         let is_exact = !(matches!(test, AtomTest::Contains(_) | AtomTest::StartsWith(_)) && self.is_node_set(expr));
         for part in &mut found.0 {
             part.is_exact = is_exact;
+            part.exclusions.clear();
             part.leaves.iter_mut().for_each(|leaf| leaf.follows |= is_exact);
         }
         found.add(&place.leaf(Some(Value::Of(expr)), test));
@@ -302,7 +293,10 @@ impl Deriver<'_, '_> {
 
     /// What has to be there so that a function of a node-set has such a value.
     fn argument(&mut self, op: CompareOp, call: ExprId, value: Expr, at: Option<&Place>) -> Parts {
-        let Expr::Call(function, arguments) = self.query.expr(call) else { return Parts::empty(false) };
+        let (Expr::Call(function, arguments) | Expr::Apply(function, arguments)) = self.query.expr(call) else {
+            // An order key of nothing is not a number.
+            return if op == CompareOp::NotEqual { Parts::empty(false) } else { self.not_empty(call, at) };
+        };
         let test = match (function, value) {
             (Function::String | Function::NormalizeSpace, Expr::StringConstant(slot))
                 if op == CompareOp::Equal && constant_class(self.constants[slot as usize]) == 0 =>
@@ -327,6 +321,7 @@ impl Deriver<'_, '_> {
         let mut list = self.query.list(arguments);
         match (function, list.next(), list.next()) {
             (Function::Boolean, Some(argument), None) => self.holds(argument, at),
+            (Function::Not, Some(argument), None) => self.negated(argument, at).unwrap_or_else(|| Parts::empty(false)),
             (Function::Contains | Function::StartsWith, Some(subject), Some(part)) => {
                 let Expr::StringConstant(slot) = self.query.expr(part) else { return Parts::empty(false) };
                 let is_text = matches!(static_type(*self.query, subject), Type::String | Type::NodeSet);
@@ -335,10 +330,13 @@ impl Deriver<'_, '_> {
                 }
                 let test =
                     if function == Function::Contains { AtomTest::Contains(slot) } else { AtomTest::StartsWith(slot) };
-                let (found, is_tested) = if self.is_node_set(subject) {
-                    self.nodes(subject, at, test)
-                } else {
-                    (Parts::empty(false), false)
+                let (found, is_tested) = match self.query.expr(subject) {
+                    _ if self.is_node_set(subject) => self.nodes(subject, at, test),
+                    Expr::Call(Function::String, nodes) | Expr::Apply(Function::String, nodes) if nodes != NONE => {
+                        let nodes = self.query.list(nodes).next().unwrap_or(subject);
+                        (self.nodes(nodes, at, test).0, false)
+                    }
+                    _ => (Parts::empty(false), false),
                 };
                 // Only the first node counts, unless it is the context node itself.
                 let is_own = matches!(self.query.expr(subject), Expr::Path(PathStart::Context, first)
@@ -360,6 +358,7 @@ impl Deriver<'_, '_> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::parts::MAX_LEAVES;
     use super::*;
     use crate::xpath::parser::{Parser, StaticContext};
     use crate::xpath::symbols::Symbols;
@@ -402,7 +401,7 @@ mod tests {
             ("/a/b[. = 'x']/c", &["/a/b = \"x\"", "/a/b/c exists"], &["/a/b"]),
             ("/a[b != 1]", &["/a/b != 1"], &[]),
             ("/a[contains(., 'x')]/b", &["contains(/a, \"x\")", "/a/b exists"], &["/a"]),
-            ("/a[normalize-space(b) = 'x']", &["/a/b exists", "/a/(normalize-space(b)) = \"x\""], &["/a"]),
+            ("/a[normalize-space(b) = 'x']", &["/a/b exists", "/a/(normalize-space(b)) = \"x\""], &[]),
             ("/", &[], &[]),
         ];
         for (text, leaves, branches) in cases {
@@ -422,10 +421,11 @@ mod tests {
         let many = |name: &str| (0..100).map(|number| format!("{name} = {number}")).collect::<Vec<_>>().join(" or ");
         let found = pattern(&format!("/a[{}][{}]/d", many("b"), many("c")));
         assert_eq!((found.len(), found[0].clone()), (100, (false, owned(&["/a/b = 0"]), Vec::new())));
-        assert_eq!(
-            pattern(&format!("/a[{} or {}]", many("b"), many("c"))),
-            [(false, owned(&["/a exists"]), Vec::new())]
-        );
+        // Constants that one value is compared with become a list.
+        let lists = ["/a/b = (0, … 99)", "/a/c = (0, … 99)"].map(|list| (true, owned(&[list]), Vec::new()));
+        assert_eq!(pattern(&format!("/a[{} or {}]", many("b"), many("c"))), lists);
+        let names: Vec<String> = (0..200).map(|number| format!("b{number}")).collect();
+        assert_eq!(pattern(&format!("/a[{}]", names.join(" or "))), [(false, owned(&["/a exists"]), Vec::new())]);
     }
 
     #[test]

@@ -3,13 +3,14 @@
 //! `/a/b[c = 1][.//d]/e` asks for three *leaves*, `/a/b/c = 1`, `/a/b//d` and `/a/b/e`, that meet in a *branch*, `/a/b`:
 //! they have to be found below the same `b`. A [`Conjunction`] is made of these. Where a query has an `or`, a document
 //! satisfies it by one of several conjunctions: its [`Pattern`] is a disjunctive normal form, within bounds. What cannot
-//! be said in leaves, such as a negation, is left out, and the conjunction is no longer exact: it holds whenever the query
+//! be said in leaves is left out, and the conjunction is no longer exact: it holds whenever the query
 //! does, but the query has to be evaluated where it holds.
 //!
 //! (Conjunctions with branches are called twigs by Bruno et al., "Holistic twig joins", SIGMOD 2002. That candidates may be
 //! too many and never too few is how relational publish/subscribe systems and percolators index predicates.)
 
 mod derive;
+mod parts;
 mod value;
 
 pub use value::{Value, all_own_slots};
@@ -39,6 +40,30 @@ pub enum AtomTest {
     StartsWith(u32),
     /// `value op constant`, with an order operator, as numbers.
     Range(CompareOp, u32),
+    /// It equals one of the constants in the slots from the first up to the second: strings, or with true numbers.
+    OneOf(u32, u32, bool),
+}
+
+impl AtomTest {
+    /// The tests of which one has to hold: the equalities of a list, or the test itself.
+    pub fn alternatives(self) -> impl Iterator<Item = AtomTest> {
+        let (slots, are_numbers) = match self {
+            AtomTest::OneOf(first, end, are_numbers) => (first..end, are_numbers),
+            _ => (0..0, false),
+        };
+        let own = slots.is_empty().then_some(self);
+        own.into_iter().chain(slots.map(if are_numbers { AtomTest::NumberEqual } else { AtomTest::StringEqual }))
+    }
+
+    /// Whether one posting says where it holds.
+    pub fn is_posting(self) -> bool {
+        !matches!(self, AtomTest::Unequal(_) | AtomTest::Range(..) | AtomTest::OneOf(..))
+    }
+
+    /// Whether rows are found by their constants.
+    pub fn is_looked_up(self) -> bool {
+        !matches!(self, AtomTest::Exists | AtomTest::Unequal(_))
+    }
 }
 
 /// An atomic predicate: a linear path and a test of a value found there.
@@ -63,6 +88,16 @@ pub struct Leaf {
     pub follows: bool,
 }
 
+/// Something that must not hold below a node at which a conjunction does. Where a document has it nowhere, it says
+/// nothing; where it has it and only one such node, the conjunction is false.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Exclusion {
+    /// What is excluded; its path begins with that of the node.
+    pub atom: Atom,
+    /// The path of the node.
+    pub place: LinearPath,
+}
+
 /// A node in which leaves or other branches meet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Branch {
@@ -83,6 +118,8 @@ pub struct Conjunction {
     pub branches: Vec<Branch>,
     /// Whether the query holds wherever the leaves do; else they are only necessary.
     pub is_exact: bool,
+    /// What must not hold, if that is all that the leaves lack to be exact.
+    pub exclusions: Vec<Exclusion>,
 }
 
 /// The conjunctions of a query: where it holds, one of them does.
@@ -143,25 +180,33 @@ impl Pattern {
     /// The pattern of something of which nothing is known.
     pub fn unknown() -> Pattern {
         let top = Branch { path: LinearPath::default(), above: TOP, number: TOP };
-        Pattern { conjunctions: vec![Conjunction { leaves: Vec::new(), branches: vec![top], is_exact: false }] }
+        let nothing = Conjunction { leaves: Vec::new(), branches: vec![top], is_exact: false, exclusions: Vec::new() };
+        Pattern { conjunctions: vec![nothing] }
     }
 }
 
 impl Conjunction {
+    /// The atoms of its leaves and exclusions.
+    pub fn atoms(&self) -> impl Iterator<Item = &Atom> {
+        self.leaves.iter().map(|leaf| &leaf.atom).chain(self.exclusions.iter().map(|exclusion| &exclusion.atom))
+    }
+
     /// Whether an atom decides it: nothing else is asked for.
     pub fn is_decided_by(&self, atom: &Atom) -> bool {
         let is_looked_up = !matches!(atom.test, AtomTest::Unequal(_));
         self.is_exact && is_looked_up && self.leaves.iter().all(|leaf| leaf.follows || leaf.atom == *atom)
     }
 
-    /// The same for those who cannot compute values: what has one only has to be there.
+    /// The same for those who cannot compute values or look up lists: what has one only has to be there.
     pub fn without_computed(mut self) -> Conjunction {
-        if self.leaves.iter().any(|leaf| leaf.atom.value.is_some()) {
+        let is_beyond = |atom: &Atom| atom.value.is_some() || matches!(atom.test, AtomTest::OneOf(..));
+        self.exclusions.clear();
+        if self.leaves.iter().any(|leaf| is_beyond(&leaf.atom)) {
             self.is_exact = false;
             self.leaves.retain(|leaf| leaf.atom.value.is_none() || !leaf.atom.path.edges.is_empty());
             for leaf in &mut self.leaves {
-                if leaf.atom.value.take().is_some() {
-                    leaf.atom.test = AtomTest::Exists;
+                if is_beyond(&leaf.atom) {
+                    (leaf.atom.value, leaf.atom.test) = (None, AtomTest::Exists);
                 }
                 leaf.follows = false;
             }
@@ -210,10 +255,11 @@ impl Conjunction {
         branch == above
     }
 
-    /// Keeps the branches that more than one way leads to; what is the only one goes to the branch above.
+    /// Keeps the branches that more than one way leads to; what is the only one goes to the branch above. Leaves that
+    /// follow from others need not meet them.
     fn contract(&mut self) {
         let mut ways = vec![0_usize; self.branches.len()];
-        for leaf in &self.leaves {
+        for leaf in self.leaves.iter().filter(|leaf| !leaf.follows) {
             ways[leaf.branch] += 1;
         }
         // For each branch, the one that takes its place.
@@ -246,7 +292,7 @@ impl Atom {
     /// then the path with more names.
     pub fn rank(&self) -> (u32, u32) {
         let kind = match self.test {
-            AtomTest::StringEqual(_) | AtomTest::NumberEqual(_) => 0,
+            AtomTest::StringEqual(_) | AtomTest::NumberEqual(_) | AtomTest::OneOf(..) => 0,
             AtomTest::StartsWith(_) | AtomTest::Contains(_) => 1,
             AtomTest::Range(..) => 2,
             AtomTest::Exists | AtomTest::Unequal(_) => 3,
@@ -271,6 +317,7 @@ impl Atom {
             AtomTest::Contains(slot) => format!("contains({path}, {})", constant(slot)),
             AtomTest::StartsWith(slot) => format!("starts-with({path}, {})", constant(slot)),
             AtomTest::Range(op, slot) => format!("{path}{}{}", compare_sign(op), constant(slot)),
+            AtomTest::OneOf(first, end, _) => format!("{path} = ({}, … {})", constant(first), constant(end - 1)),
         }
     }
 }

@@ -5,9 +5,8 @@
 //! it, as in `substring(b, 1, 4) = ?`: rows that differ in them do not share a signature.
 
 use crate::xpath::ast::{
-    Axis, Cell, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, QueryBuilder, Step, StepId,
+    Axis, Cell, CompareOp, Expr, ExprId, Function, NONE, NodeTest, PathStart, Query, QueryBuilder, Step, StepId,
 };
-use crate::xpath::semantics::uses_position;
 use smallvec::SmallVec;
 
 /// What is computed at a node.
@@ -69,7 +68,8 @@ const MAX_CELLS: u32 = 64;
 /// subscription: it depends on more than the node, compares with constants of its own, or is too large.
 pub fn own_slots(query: &Query<'_>, expr: ExprId) -> Option<u64> {
     let mut scan = Scan { query, left: MAX_CELLS, slots: 0 };
-    (!uses_position(*query, expr)).then(|| scan.expr(expr)).flatten()?;
+    let facts = query.facts(expr);
+    (!facts.uses_position() && !facts.has_variables()).then(|| scan.expr(expr)).flatten()?;
     Some(scan.slots)
 }
 
@@ -82,7 +82,7 @@ pub fn all_own_slots(query: &Query<'_>) -> u64 {
 /// What a cell compares with a constant, if it does.
 fn compared(query: &Query<'_>, id: u32) -> Option<ExprId> {
     match query.as_expr(id)? {
-        Expr::Compare(_, a, b) if is_constant(query, b) => Some(a),
+        Expr::Compare(_, a, b) | Expr::General(CompareOp::Equal, a, b) if is_constant(query, b) => Some(a),
         Expr::Compare(_, a, b) if is_constant(query, a) => Some(b),
         Expr::Call(Function::Contains | Function::StartsWith, arguments) => {
             let mut list = query.list(arguments);
@@ -111,39 +111,26 @@ impl Scan<'_> {
         if compared(self.query, expr).is_some() {
             return None;
         }
-        match self.query.expr(expr) {
-            Expr::StringConstant(slot) | Expr::NumberConstant(slot) => {
-                self.slots |= 1u64.checked_shl(slot)?;
-                Some(())
-            }
-            Expr::Or(a, b)
-            | Expr::And(a, b)
-            | Expr::Compare(_, a, b)
-            | Expr::Arithmetic(_, a, b)
-            | Expr::Union(a, b) => {
-                self.expr(a)?;
-                self.expr(b)
-            }
-            Expr::Negate(a) => self.expr(a),
-            Expr::Call(_, arguments) => self.list(arguments),
-            Expr::Path(start, first) => {
-                if let PathStart::Expr(primary) = start {
-                    self.expr(primary)?;
-                }
-                self.query.steps(first).try_for_each(|step| {
-                    self.left = self.left.checked_sub(1)?;
-                    self.list(step.predicates)
-                })
-            }
-            Expr::Filter(primary, predicates) => {
-                self.expr(primary)?;
-                self.list(predicates)
-            }
-            _ => None,
-        }
+        self.below(expr)
     }
 
-    fn list(&mut self, first: u32) -> Option<()> {
-        if first == NONE { Some(()) } else { self.query.list(first).try_for_each(|member| self.expr(member)) }
+    /// Scans the constant or the children of a cell.
+    fn below(&mut self, id: u32) -> Option<()> {
+        let cell = self.query.cells[id as usize];
+        if let Some(slot) = cell.slot() {
+            self.slots |= 1u64.checked_shl(slot)?;
+        }
+        let mut children = SmallVec::<[u32; 3]>::new();
+        cell.map_references(|child| {
+            children.push(child);
+            child
+        });
+        children.into_iter().try_for_each(|child| match self.query.as_expr(child) {
+            Some(_) => self.expr(child),
+            None => {
+                self.left = self.left.checked_sub(u32::from(self.query.as_step(child).is_some()))?;
+                self.below(child)
+            }
+        })
     }
 }

@@ -111,11 +111,13 @@ pub struct GuardList<'a> {
     pub places: &'a [Posting],
     /// The joins that decide in any case, see [`joins`]; empty if there are none.
     pub joins: &'a [u32],
+    /// Pairs of a posting that must not hold below a node, and that node's anchor ([`NO_POSTING`]: the document node).
+    pub exclusions: &'a [Posting],
 }
 
 impl<'a> GuardList<'a> {
-    /// Numbers in front of a list: how many there are of the first three, and how many words of joins.
-    pub const HEAD: usize = 4;
+    /// Numbers in front of a list: how many there are of the first three, and how many words of the other two.
+    pub const HEAD: usize = 5;
 
     #[inline]
     fn read(words: &'a [u32]) -> Option<GuardList<'a>> {
@@ -123,7 +125,8 @@ impl<'a> GuardList<'a> {
         let (guards, rest) = rest.split_at_checked(head[0] as usize)?;
         let (anchors, rest) = rest.split_at_checked(head[1] as usize)?;
         let (places, rest) = rest.split_at_checked(head[2] as usize)?;
-        Some(GuardList { guards, anchors, places, joins: rest.get(..head[3] as usize)? })
+        let (joins, rest) = rest.split_at_checked(head[3] as usize)?;
+        Some(GuardList { guards, anchors, places, joins, exclusions: rest.get(..head[4] as usize)? })
     }
 }
 
@@ -332,15 +335,21 @@ impl<'a> PredicateIndex<'a> {
         start as u32..(start + count) as u32
     }
 
-    /// All runs that wait for a value at one of these trie nodes, which are ascending; takes time for each probe.
+    /// The postings at these trie nodes, which are ascending; takes time for each probe.
+    pub fn postings_at(&self, nodes: &[TrieNode]) -> impl Iterator<Item = Posting> {
+        let probes = (self.existence_count() as Posting..).zip(self.probes);
+        let probes = probes.filter(|(_, key)| nodes.binary_search(&parts_of_key(**key).0).is_ok());
+        let existence = nodes.iter().map(|node| self.node_postings[*node as usize]);
+        existence.filter(|posting| *posting != NO_POSTING).chain(probes.map(|(posting, _)| posting))
+    }
+
+    /// All runs that wait for a value at one of these trie nodes, which are ascending.
     pub fn waiting(&self, nodes: &[TrieNode]) -> impl Iterator<Item = &'a RowRun> {
         let index = *self;
         let is_asked = move |node: TrieNode| nodes.binary_search(&node).is_ok();
-        let first = self.existence_count() as Posting;
-        let probes = (first..).zip(self.probes).filter(move |(_, key)| is_asked(parts_of_key(**key).0));
         let lists = self.ranges.iter().filter(move |list| is_asked(list.node));
         let in_range = lists.flat_map(move |list| &index.range_runs[list.start as usize..list.end as usize]);
-        probes.flat_map(move |(posting, _)| index.runs(posting)).chain(in_range)
+        self.postings_at(nodes).flat_map(move |posting| index.runs(posting)).chain(in_range)
     }
 
     /// The entries of a range list that a value satisfies.

@@ -37,7 +37,7 @@ pub struct Wanted {
 /// If it would be refused by itself.
 pub fn wanted(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
     let outcome = catch_unwind(AssertUnwindSafe(|| match given.language {
-        Language::XPath => filter(given, limits),
+        Language::XPath | Language::XPath3 => filter(given, limits),
         Language::XQuery => transformation(given, limits),
         Language::Xscl => join(given, limits),
     }));

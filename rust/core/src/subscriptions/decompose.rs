@@ -1,10 +1,11 @@
 //! What subscriptions ask of a document, taken apart for matchers outside of the core.
 
 use super::register::{Given, Language, Refusal, said};
+use crate::index::{Compiled, Compiler};
 use crate::join;
 use crate::pattern::Pattern;
 use crate::transform;
-use crate::xpath::ast::{Constant, ConstantRef, Query};
+use crate::xpath::ast::{Constant, ConstantRef, Query, QueryBuilder};
 use crate::xpath::error::XPathErrorKind;
 use crate::xpath::parser::{self, Parser, QueryLimits};
 use crate::xpath::symbols::Symbols;
@@ -41,7 +42,7 @@ impl Decomposed {
 /// If it would be refused by itself. (What a join publishes may still lead back to it by others.)
 pub fn decompose(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal> {
     let outcome = catch_unwind(AssertUnwindSafe(|| match given.language {
-        Language::XPath => filter(given, limits),
+        Language::XPath | Language::XPath3 => filter(given, limits),
         Language::XQuery => transformation(given, limits).map(Decomposed::inexact),
         Language::Xscl => join(given, limits).map(Decomposed::inexact),
     }));
@@ -49,12 +50,9 @@ pub fn decompose(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, R
 }
 
 fn filter(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal> {
-    let Given { namespaces, ignore_namespaces, .. } = *given;
-    let mut found = Decomposed::default();
-    let mut parser = Parser::default();
-    let context = parser::StaticContext { namespaces, ignore_namespaces, limits };
-    let parsed = parser.parse(given.query, &context, &mut found.symbols)?;
-    found.add(&parsed.query(), parsed.constants());
+    let (mut found, mut compiler) = (Decomposed::default(), Compiler::default());
+    let compiled = given.compile(&mut compiler, limits, &mut found.symbols)?;
+    found.add(&compiled.query(), compiled.constants());
     Ok(found)
 }
 
@@ -64,7 +62,14 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, 
     let mut found = Decomposed::default();
     let filters = if given.notify_empty { None } else { transform::filters_of(&module, &mut found.symbols) };
     match filters {
-        Some(filters) => filters.iter().for_each(|filter| found.add(&filter.query(), &filter.constants)),
+        Some(filters) => {
+            for filter in filters {
+                let root = filter.query().root;
+                let mut builder = QueryBuilder { cells: filter.cells, constants: filter.constants };
+                let compiled = Compiled::new(&mut builder, root, &found.symbols);
+                found.add(&compiled.query(), compiled.constants());
+            }
+        }
         None => found.patterns.push((Pattern::unknown(), Vec::new())),
     }
     Ok(found)

@@ -9,6 +9,7 @@ mod decompose;
 mod never;
 mod register;
 mod saved;
+mod warnings;
 
 pub use condition::{Condition, Wanted, wanted};
 pub use decompose::{Decomposed, decompose};
@@ -21,6 +22,7 @@ use crate::population::{CapacityError, Segment};
 use crate::schema::Schema;
 use crate::transform::segment::Compiling;
 use crate::transform::{self, Transformations};
+use crate::xpath::ast::Query;
 use crate::xpath::display::query_text;
 use crate::xpath::symbols::{NameTest, SymbolTable};
 use std::borrow::Cow;
@@ -202,14 +204,19 @@ impl View {
         let prefixes = segment.prefixes_of(subscription);
         let (query, symbols) = (filter.query(), segment.symbols());
         Some(Known {
-            language: Language::XPath,
+            language: Language::of_filter(query),
             query: Cow::Owned(query_text(query, &filter.constants, symbols, Some(&prefixes))),
             namespaces: prefixes.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned())).collect(),
-            ignore_namespaces: query.names().any(|name| matches!(symbols.resolve(name), NameTest::Local(_))),
+            ignore_namespaces: ignores_namespaces(query, symbols),
             stream: segment.stream_of(subscription).checked_sub(1).map(|at| &*segment.streams()[at as usize]),
             notify_empty: false,
         })
     }
+}
+
+/// Whether a filter has to be parsed with `ignore_namespaces`; `xpath3` writes such names as `*:name`.
+fn ignores_namespaces(source: Query<'_>, symbols: &dyn SymbolTable) -> bool {
+    !source.is_xpath3() && source.names().any(|name| matches!(symbols.resolve(name), NameTest::Local(_)))
 }
 
 fn ids<S: Segment>(snapshot: &crate::population::Snapshot<S>) -> impl Iterator<Item = &str> {

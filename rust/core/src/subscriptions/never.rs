@@ -24,7 +24,7 @@ impl View {
             let mut constants = Vec::new();
             view.constants(&signature, row, &mut constants);
             let (query, symbols, prefixes) =
-                (view.query(&signature), segment.symbols(), segment.prefixes_of(subscription));
+                (view.source(&signature), segment.symbols(), segment.prefixes_of(subscription));
             let judge = Judge::new(Printer { query, constants: &constants, symbols, prefixes: Some(&prefixes) });
             match judge.verdict() {
                 Some(reason) => found.push((place, reason)),

@@ -2,13 +2,15 @@
 
 use super::Subscriptions;
 use crate::index::bulk;
-use crate::index::{Segment, SegmentBuilder};
+use crate::index::{Compiled, Compiler, Dialect, Segment, SegmentBuilder};
 use crate::join;
 use crate::population::{self, CapacityError};
 use crate::transform::bulk::{Unparsed, parse_all};
 use crate::transform::segment::Segment as Plans;
+use crate::xpath::ast::Query;
 use crate::xpath::error::XPathError;
-use crate::xpath::parser::StaticContext;
+use crate::xpath::parser::{QueryLimits, StaticContext};
+use crate::xpath::symbols::SymbolTable;
 use crate::xquery;
 use crate::xquery::error::XQueryError;
 use crate::xscl;
@@ -23,6 +25,8 @@ use std::time::Instant;
 pub enum Language {
     /// Filters.
     XPath,
+    /// Filters in XPath 3.1.
+    XPath3,
     /// Transformations.
     XQuery,
     /// Joins.
@@ -30,10 +34,30 @@ pub enum Language {
 }
 
 impl Language {
+    /// The language of a filter; none for transformations and joins.
+    pub fn dialect(self) -> Option<Dialect> {
+        match self {
+            Language::XPath => Some(Dialect::XPath),
+            Language::XPath3 => Some(Dialect::XPath3),
+            Language::XQuery | Language::Xscl => None,
+        }
+    }
+
+    /// The language that a filter is written in.
+    pub(super) fn of_filter(source: Query<'_>) -> Language {
+        if source.is_xpath3() { Language::XPath3 } else { Language::XPath }
+    }
+
+    /// The language that stands for all whose subscriptions are in one population.
+    fn population(self) -> Language {
+        if self == Language::XPath3 { Language::XPath } else { self }
+    }
+
     /// Its name in registrations.
     pub fn name(self) -> &'static str {
         match self {
             Language::XPath => "xpath",
+            Language::XPath3 => "xpath3",
             Language::XQuery => "xquery",
             Language::Xscl => "xscl",
         }
@@ -59,6 +83,19 @@ pub struct Given<'a> {
     pub stream: Option<&'a str>,
     /// Whether a transformation is told of empty results.
     pub notify_empty: bool,
+}
+
+impl Given<'_> {
+    /// Compiles it as a filter.
+    pub(super) fn compile<'c>(
+        &self,
+        compiler: &'c mut Compiler,
+        limits: QueryLimits,
+        symbols: &mut dyn SymbolTable,
+    ) -> Result<Compiled<'c>, XPathError> {
+        let context = StaticContext { namespaces: self.namespaces, ignore_namespaces: self.ignore_namespaces, limits };
+        compiler.compile(self.query, self.language.dialect().unwrap_or_default(), &context, symbols)
+    }
 }
 
 /// Why a subscription is refused.
@@ -91,7 +128,8 @@ impl Subscriptions {
     /// If a population outgrew what one segment can number; nothing is changed then.
     pub fn register(&self, given: &[Given<'_>]) -> Result<Refused, CapacityError> {
         let began = Instant::now();
-        let of = |language| -> Rows<'_, '_> { given.iter().filter(|row| row.language == language).collect() };
+        let of =
+            |language| -> Rows<'_, '_> { given.iter().filter(|row| row.language.population() == language).collect() };
         let mut refused: Refused = Vec::new();
         let filters = unless_it_panics(of(Language::XPath), &mut refused, |rows| self.filters_of(rows))?;
         let plans = unless_it_panics(of(Language::XQuery), &mut refused, |rows| Ok(self.plans_of(rows)))?;
@@ -132,7 +170,8 @@ impl Subscriptions {
         let registrations = rows.iter().map(|row| {
             let context =
                 StaticContext { namespaces: row.namespaces, ignore_namespaces: row.ignore_namespaces, limits };
-            bulk::Registration { row: row.row, id: row.id, stream: row.stream, query: row.query, context }
+            let dialect = row.language.dialect().unwrap_or_default();
+            bulk::Registration { row: row.row, id: row.id, stream: row.stream, query: row.query, dialect, context }
         });
         let (builder, errors): (SegmentBuilder, _) = bulk::build(registrations)?;
         Ok((builder.freeze(), errors.into_iter().map(|(row, error)| (row, error.into())).collect()))
@@ -226,12 +265,12 @@ fn added<S: population::Segment>(
 
 /// The ids that were accepted last in another language.
 fn elsewhere<'a>(language: Language, given: &[Given<'a>], refused: &Refused) -> Vec<&'a str> {
-    if given.iter().all(|row| row.language == language) {
+    if given.iter().all(|row| row.language.population() == language) {
         return Vec::new();
     }
     let refused: HashSet<u64, FixedState> = refused.iter().map(|(row, _)| *row).collect();
     let accepted = given.iter().filter(|row| !refused.contains(&row.row));
-    let last: HashMap<&str, Language, FixedState> = accepted.map(|row| (row.id, row.language)).collect();
+    let last: HashMap<&str, Language, FixedState> = accepted.map(|row| (row.id, row.language.population())).collect();
     #[allow(clippy::iter_over_hash_type)] // what is removed together has no order
     last.into_iter().filter(|(_, own)| *own != language).map(|(id, _)| id).collect()
 }

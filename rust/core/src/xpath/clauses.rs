@@ -2,7 +2,7 @@
 
 mod hints;
 
-use super::ast::{ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, Step, StepId};
+use super::ast::{CompareOp, ConstantRef, Expr, ExprId, Function, NONE, PathStart, Query, Step, StepId};
 use super::display::Printer;
 use super::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
 use super::semantics::{self, Type};
@@ -49,7 +49,8 @@ pub fn explain_clauses<'d>(
     let limit = evaluator.cost_limit();
     let held = evaluator.boolean(query, constants)?;
     let left = limit.saturating_sub(evaluator.cost());
-    let mut explanation = Explanation { evaluator, left, held, query, constants, printer, clauses: Vec::new() };
+    let error = error_of(evaluator);
+    let mut explanation = Explanation { evaluator, left, error, held, query, constants, printer, clauses: Vec::new() };
     explanation.expression(query.root, &[NodeRef::ROOT], 0);
     let clauses = explanation.clauses;
     evaluator.allow(limit);
@@ -60,6 +61,8 @@ struct Explanation<'e, 'd, 'q> {
     evaluator: &'e mut Evaluator<'d>,
     /// What evaluations may still cost.
     left: u64,
+    /// The dynamic error that made a condition unknown in the last evaluation, in words.
+    error: Option<String>,
     /// Whether the whole expression holds.
     held: bool,
     query: Query<'d>,
@@ -81,6 +84,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         self.evaluator.allow(self.left);
         let outcome = evaluate(self.evaluator, self.query, self.constants);
         self.left = self.left.saturating_sub(self.evaluator.cost());
+        self.error = error_of(self.evaluator);
         outcome
     }
 
@@ -129,22 +133,30 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         } else {
             true_for(holding.len(), contexts.len())
         };
+        reason += &said(self.error.take().filter(|_| holding.len() < contexts.len()));
         let mut parts = Vec::new();
         match self.query.expr(expr) {
             Expr::Or(..) | Expr::And(..) => parts = self.operands(expr),
+            Expr::If(condition, yes, no) => parts.extend([condition, yes, no]),
             Expr::Union(a, b) => parts.extend([a, b]),
             Expr::Filter(primary, _) => parts.push(primary),
             Expr::Call(Function::Not | Function::Boolean | Function::Count, arguments) => {
                 parts.extend(self.query.list(arguments));
             }
-            Expr::Compare(op, a, b) => {
+            Expr::Call(function, arguments) | Expr::Apply(function, arguments) if !held && tests_text(function) => {
+                reason += &said(self.query.list(arguments).next().and_then(|text| self.values_seen(text, contexts)));
+            }
+            Expr::Apply(Function::Exists | Function::Empty, arguments) | Expr::Call(Function::Exists, arguments) => {
+                parts.extend(self.query.list(arguments).filter(|one| matches!(self.query.expr(*one), Expr::Path(..))));
+            }
+            Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
                 for side in [a, b] {
                     reason += &said(self.values_seen(side, contexts));
                     if !held && self.is_path_worth_showing(side) {
                         parts.push(side);
                     }
                 }
-                if !held {
+                if !held && self.has_hints(op, a, b) {
                     reason += &said(self.comparison_hint(op, a, b, contexts));
                 }
             }
@@ -171,6 +183,17 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         found
     }
 
+    /// Whether the hints on comparisons, which know the conversions of XPath 1.0, apply.
+    fn has_hints(&self, op: CompareOp, a: ExprId, b: ExprId) -> bool {
+        let is_text = |side| self.query.facts(side).kind().is_text();
+        !self.query.is_xpath3() || (op == CompareOp::Equal && is_text(a) && is_text(b))
+    }
+
+    fn is_list_of_constants(&self, expr: ExprId) -> bool {
+        let is_constant = |member: ExprId| self.query.cells[member as usize].slot().is_some();
+        matches!(self.query.expr(expr), Expr::Sequence(members) if self.query.list(members).all(is_constant))
+    }
+
     /// A path of one bare step says no more than the comparison that it stands in.
     fn is_path_worth_showing(&self, expr: ExprId) -> bool {
         match self.query.expr(expr) {
@@ -184,7 +207,7 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
 
     /// The first few values of one side of a comparison, or why there are none.
     fn values_seen(&mut self, expr: ExprId, contexts: &[NodeRef]) -> Option<String> {
-        if matches!(self.query.expr(expr), Expr::StringConstant(_) | Expr::NumberConstant(_)) {
+        if self.query.cells[expr as usize].slot().is_some() || self.is_list_of_constants(expr) {
             return None;
         }
         let text = self.printer.text(expr);
@@ -215,6 +238,9 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
             }
         }
         if values.is_empty() {
+            if self.error.take().is_some() {
+                return Some(format!("{text} has no value"));
+            }
             return Some(format!("no node at {text}{}", said(self.path_hint(expr, contexts))));
         }
         let values = values.join(", ");
@@ -279,19 +305,29 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
     /// What a predicate made of candidates, of which it kept so many.
     fn predicate(&mut self, predicate: ExprId, candidates: &[NodeRef], kept: usize, depth: usize) -> String {
         let mut reason = true_for(kept, candidates.len());
+        reason += &said(self.error.take().filter(|_| kept < candidates.len()));
         let failed = kept == 0;
         let mut parts = Vec::new();
         if !semantics::is_positional(self.query, predicate) {
             match self.query.expr(predicate) {
-                Expr::Compare(op, a, b) if failed => {
+                Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) if failed => {
                     for side in [a, b] {
                         reason += &said(self.values_seen(side, candidates));
                         if self.is_path_worth_showing(side) {
                             parts.push(side);
                         }
                     }
-                    reason += &said(self.comparison_hint(op, a, b, candidates));
+                    if self.has_hints(op, a, b) {
+                        reason += &said(self.comparison_hint(op, a, b, candidates));
+                    }
                 }
+                Expr::Call(function, arguments) | Expr::Apply(function, arguments)
+                    if failed && tests_text(function) =>
+                {
+                    let text = self.query.list(arguments).next();
+                    reason += &said(text.and_then(|text| self.values_seen(text, candidates)));
+                }
+                Expr::If(condition, yes, no) => parts.extend([condition, yes, no]),
                 Expr::Path(..) if failed && !self.is_path_worth_showing(predicate) => {
                     reason += &said(self.path_hint(predicate, candidates));
                 }
@@ -308,6 +344,16 @@ impl<'d, 'q> Explanation<'_, 'd, 'q> {
         }
         reason
     }
+}
+
+fn error_of(evaluator: &Evaluator<'_>) -> Option<String> {
+    evaluator.ignored_error().map(|error| format!("unknown because of an error ({}: {})", error.code, error.message))
+}
+
+/// Whether a function tests the text of its first argument.
+fn tests_text(function: Function) -> bool {
+    use Function::{Contains, ContainsWords, EndsWith, Matches, StartsWith};
+    matches!(function, Contains | ContainsWords | EndsWith | Matches | StartsWith)
 }
 
 /// A hint behind other words.

@@ -68,6 +68,7 @@ impl<'q> Judge<'q> {
                 });
                 of_text.or_else(|| self.not_a_number(op, a, b)).or_else(|| self.nothing(a, b, contexts))
             }
+            Expr::General(_, a, b) | Expr::Value(_, a, b) => self.nothing(a, b, contexts),
             Expr::Call(Function::Boolean, arguments) => self.never(query.list(arguments).next()?, contexts),
             Expr::Call(Function::False, _) => Some("`false()` never holds".to_owned()),
             _ if static_type(query, expr) == Type::NodeSet => self.nodes(expr, contexts).err(),
@@ -163,7 +164,8 @@ impl<'q> Judge<'q> {
                 }
                 Ok(kinds)
             }
-            _ => Ok(ELEMENT),
+            Expr::Call(..) => Ok(ELEMENT),
+            _ => Ok(ROOT | ATTRIBUTE | CONTENT),
         }
     }
 

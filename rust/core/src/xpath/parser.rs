@@ -86,6 +86,11 @@ pub struct Parser {
 }
 
 impl Parser {
+    /// The cells and constants of the last expression.
+    pub fn builder(&mut self) -> &mut QueryBuilder {
+        &mut self.builder
+    }
+
     /// Parses one expression.
     ///
     /// # Errors

@@ -183,6 +183,7 @@ impl<'b> FrameReader<'b> {
     fn context(&mut self) -> Read<Context> {
         let language = match self.text()? {
             "xpath" => Language::XPath,
+            "xpath3" => Language::XPath3,
             "xquery" => Language::XQuery,
             "xscl" => Language::Xscl,
             _ => return Err(Malformed("a subscription has an unknown language")),

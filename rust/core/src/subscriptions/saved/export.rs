@@ -5,10 +5,9 @@ use crate::document::chars::is_ncname;
 use crate::index::bytes::Writer;
 use crate::index::{Segment, Signature};
 use crate::schema::Schema;
-use crate::subscriptions::{Language, View};
+use crate::subscriptions::{Language, View, ignores_namespaces};
 use crate::xpath::ast::{ConstantRef, Query};
 use crate::xpath::display::{constant_text, query_text};
-use crate::xpath::symbols::{NameTest, SymbolTable};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::io;
@@ -56,8 +55,8 @@ struct FilterWriter<'s> {
     frame: FrameWriter,
     /// By slot.
     placeholders: Vec<String>,
-    /// By prefix number and `ignore_namespaces`.
-    contexts: HashMap<(u32, bool), Context, FixedState>,
+    /// By prefix number, language and `ignore_namespaces`.
+    contexts: HashMap<(u32, Language, bool), Context, FixedState>,
 }
 
 impl FilterWriter<'_> {
@@ -77,7 +76,7 @@ impl FilterWriter<'_> {
         let missing = self.placeholders.len()..signature.slots as usize;
         self.placeholders.extend(missing.map(|slot| format!("{}{slot}", &PLACEHOLDER[1..])));
         let mut cells = Vec::new();
-        let root = tables.query(signature).extract(&mut cells);
+        let root = tables.source(signature).extract(&mut cells);
         members
             .chunk_by(|a, b| (a.prefixes, a.stream) == (b.prefixes, b.stream))
             .try_for_each(|group| self.group(signature, Query { cells: &cells, root }, group))
@@ -86,14 +85,25 @@ impl FilterWriter<'_> {
     fn group(&mut self, signature: &Signature, query: Query<'_>, members: &[Member]) -> io::Result<()> {
         let (segment, first) = (self.segment, &members[0]);
         let (tables, symbols, ids) = (segment.view(), segment.symbols(), segment.ids());
-        let ignore_namespaces = query.names().any(|name| matches!(symbols.resolve(name), NameTest::Local(_)));
-        let context = self.contexts.entry((first.prefixes, ignore_namespaces)).or_insert_with(|| {
+        let ignore_namespaces = ignores_namespaces(query, symbols);
+        let language = Language::of_filter(query);
+        let context = self.contexts.entry((first.prefixes, language, ignore_namespaces)).or_insert_with(|| {
             let bound = segment.prefixes_of(first.subscription).into_iter();
             let namespaces = bound.map(|(prefix, uri)| (prefix.to_owned(), uri.to_owned())).collect();
-            Context { language: Language::XPath, namespaces, ignore_namespaces, notify_empty: false }
+            Context { language, namespaces, ignore_namespaces, notify_empty: false }
         });
         let mut prefixes = context.pairs();
         prefixes.retain(|(prefix, _)| !ignore_namespaces && (prefix.is_empty() || is_ncname(prefix)));
+        let stream = first.stream.checked_sub(1).map(|at| &*segment.streams()[at as usize]);
+        if language == Language::XPath3 {
+            // How its literals are written depends on their cells.
+            let mut constants = Vec::new();
+            return members.chunk_by(|a, b| a.row == b.row).try_for_each(|members| {
+                tables.constants(signature, members[0].row, &mut constants);
+                let text = query_text(query, &constants, symbols, Some(&prefixes));
+                self.frame.group(context, stream, &[&text], members.iter().map(|member| ids.get(member.subscription)))
+            });
+        }
         let placeholders: Vec<_> =
             self.placeholders[..signature.slots as usize].iter().map(|text| ConstantRef::String(text)).collect();
         let text = query_text(query, &placeholders, symbols, Some(&prefixes));
@@ -104,7 +114,6 @@ impl FilterWriter<'_> {
             slots.push(slot.parse().expect("a placeholder holds its slot"));
             *piece = rest;
         }
-        let stream = first.stream.checked_sub(1).map(|at| &*segment.streams()[at as usize]);
         self.frame.group(context, stream, &pieces, members.iter().map(|member| ids.get(member.subscription)))?;
         let mut digits = itoa::Buffer::new();
         for slot in slots {

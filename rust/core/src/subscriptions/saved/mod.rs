@@ -1,6 +1,6 @@
 //! Saving and loading subscriptions.
 //!
-//! Filters are mapped from the file if its layout is the current one, and compiled again from their text otherwise.
+//! Filters are mapped from the file if its layout and version of Unicode are the current ones, and compiled again from their text otherwise.
 //! Transformations and joins are always compiled again. See `docs/decisions/0050-stored-formats.md`.
 
 mod catalog;
@@ -13,8 +13,9 @@ use self::legacy::Legacy;
 use super::{Language, Subscriptions};
 use crate::index::bytes::Read;
 use crate::index::file::IndexFile;
-use crate::index::image::LAYOUT;
+use crate::index::image::{self, LAYOUT};
 use crate::index::{self, IndexFormatError, bulk};
+use crate::library::UNICODE_VERSION;
 use crate::schema::Schema;
 use crate::transform::Transformations;
 use crate::transform::segment::{Compiling, Registration, Segment as Plans};
@@ -70,7 +71,8 @@ impl Subscriptions {
         let damaged = |reason| IndexFormatError::damaged(path, reason);
         let refused = |reason| IndexFormatError::new(path, format!("cannot be loaded: {reason}"));
         let file = IndexFile::open(path, loading.verify)?;
-        let recompiled = loading.recompile || file.layout() != LAYOUT;
+        let recompiled =
+            loading.recompile || file.layout() != LAYOUT || image::unicode_version(&file) != Some(UNICODE_VERSION);
         if recompiled && !loading.verify {
             file.verify()?;
         }
@@ -109,7 +111,9 @@ impl Subscriptions {
                     let registration = join::Registration { id: id.clone(), query, namespaces, stream, parsed };
                     joins.add(registration).map_err(|error| refusal(&id, error))?;
                 }
-                Language::XPath => return Err(refusal(&id, "it is a filter among transformations and joins")),
+                Language::XPath | Language::XPath3 => {
+                    return Err(refusal(&id, "it is a filter among transformations and joins"));
+                }
             }
         }
         if !plans.is_empty() {
@@ -142,6 +146,7 @@ fn parse_filters(filters: &Entries) -> Result<index::SegmentBuilder, String> {
         id: &entry.id,
         stream: entry.stream.as_deref(),
         query: &entry.query,
+        dialect: filters.contexts[entry.context].language.dialect().unwrap_or_default(),
         context: StaticContext {
             namespaces: &namespaces[entry.context],
             ignore_namespaces: filters.contexts[entry.context].ignore_namespaces,

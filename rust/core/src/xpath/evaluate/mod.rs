@@ -223,6 +223,8 @@ impl<'d> Evaluator<'d> {
     ) -> Result<Option<Computed<'d>>, EvaluateError> {
         let context = Context::of(NodeRef::tree(node));
         self.lenient(query, constants, |run| {
+            // It is computed at node after node.
+            run.nesting = 1;
             let mut texts = smallvec::SmallVec::new();
             match run.type_of(expr) {
                 Type::Number => return Ok(Computed::Number(run.number(expr, context)?)),
