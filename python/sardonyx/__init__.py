@@ -1,6 +1,6 @@
 """Sardonyx: XML publish/subscribe.
 
-Register many standing queries (subscriptions: filters in XPath 1.0, transformations in XQuery, joins in XSCL) and
+Register many standing queries (subscriptions: filters in XPath, transformations in XQuery, joins in XSCL) and
 publish XML documents: each document gives a notification for every subscription that it satisfies. `Broker` does this
 in process, `sardonyx.spark` in Spark jobs and streams, and the command `sardonyx` in the shell.
 

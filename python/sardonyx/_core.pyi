@@ -144,7 +144,8 @@ class Index:
         `table`: anything with `__arrow_c_stream__` or `__arrow_c_array__` (record batch): columns `subscription_id`
         (or `id`), `query` (strings), optional `namespaces` (string: JSON object prefix -> URI or list of URIs),
         `ignore_namespaces` (bool), `stream` (string; null: every stream), `language` (string; null: `xpath`, a
-        filter; `xquery`: a transformation; `xscl`: a join), `notify_empty` (bool; for transformations). Returns the
+        filter; `xpath3`: a filter in XPath 3.1; `xquery`: a transformation; `xscl`: a join),
+        `notify_empty` (bool; for transformations). Returns the
         refused rows as (row, subscription_id, error fields), among them those without id or query; the others are
         registered. Of several rows with one id the last wins, in whichever language.
         """
@@ -165,6 +166,8 @@ class Index:
         """The fields of a subscription but its id; the query of a filter as canonical text."""
     def never_matching(self, subscription_ids: Any) -> list[tuple[int, str]]:
         """Of the filters with these ids (an Arrow string array) those that no document can satisfy: row, and why."""
+    def warnings(self, subscription_ids: Any) -> list[tuple[int, str]]:
+        """The same for subscriptions that may mislead, or cannot be indexed."""
     def published_stream(self, subscription_id: str) -> str | None:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def ids(self) -> Any:
@@ -517,7 +520,8 @@ def conditions(table: Any, limits: Mapping[str, int | str] | None = None) -> Any
 
     `table`: the columns that `Index.register` takes. The record batch has a row for each of its rows: `query` (string;
     null if it may be any document, or if the subscription would be refused), `namespaces` (string: JSON, or null) and
-    `needs` (string: lines for `Projection`; null if the subscription needs whole documents).
+    `needs` (string: lines for `Projection`; null if the subscription needs whole documents). `query` is
+    XPath 1.0, with `ignore_namespaces` (bool); `sharper` is described at `sardonyx.routing.interests.QUERIES`.
     The filter of a transformation is its matching part, that of a join has the patterns of its blocks as alternatives.
     """
 

@@ -34,11 +34,21 @@ from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.session import JoinSession, sharing
-from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription, is_unicode, to_microseconds
+from sardonyx.model import (
+    FILTER_LANGUAGES,
+    DeadLetter,
+    Document,
+    MatchedNode,
+    Notification,
+    Subscription,
+    is_unicode,
+    to_microseconds,
+)
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions import tabular, typography
+from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.saved import require_index, split_sources
 from sardonyx.subscriptions.sources import batches_of
@@ -52,9 +62,9 @@ _PUBLISH_DOCUMENTS = 1024
 """How many documents `publish_many` gathers at a time; enough to keep all threads at work, little to hold."""
 _NO_MATCH = PublishReport((), (), 1)
 _MANY_TRIED_ALWAYS = 100
+"""Fewer queries that every document is tried on are not worth a warning."""
 _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_many` says why; of the others how many they are."""
-"""Fewer queries that every document is tried on are not worth a warning."""
 
 
 def _processors() -> int:
@@ -223,8 +233,8 @@ class Broker(OldBroker):
         """Register a subscription: a `Subscription`, or its id, its query and other fields.
 
         It replaces one with the same id. Raises `SubscriptionError` (`QuerySyntaxError`, `UnboundPrefixError`, ...),
-        and warns of a filter that can never match and of look-alike characters, such as typographic quotes. Use
-        `register_many` for many, because each call makes a generation.
+        and warns of a query that can never match, may mislead, cannot be indexed, or has look-alike characters such as
+        typographic quotes. Use `register_many` for many, because each call makes a generation.
 
         >>> broker = Broker()
         >>> broker.register(Subscription("entries", "/a:feed/a:entry", namespaces={"a": "http://www.w3.org/2005/Atom"}))
@@ -249,9 +259,12 @@ class Broker(OldBroker):
             raise typography.add_hint(from_core(refused["kind"], details), subscription.query)
         if cause := typography.warning(subscription.query, subscription.language):
             warn(tabular.may_miss(subscription.subscription_id, cause), stacklevel=2)
-        if subscription.language == "xpath":
-            for _, reason in self._index.never_matching(pa.array([subscription.subscription_id])):
+        ids = pa.array([subscription.subscription_id])
+        if subscription.language in FILTER_LANGUAGES:
+            for _, reason in self._index.never_matching(ids):
                 warn(tabular.never_matching(subscription.subscription_id, reason), stacklevel=2)
+        for _, reason in self._index.warnings(ids):
+            warn(caution(subscription.subscription_id, reason), stacklevel=2)
 
     def register_many(
         self,
@@ -281,6 +294,7 @@ class Broker(OldBroker):
         rejected: list[DeadLetter] = []
         warnings: list[str] = []
         handled = hopeless = 0
+        cautions = Cautions()
         parts: list[Registered] = []
         size, generation, always = len(self), self.generation, self._index.always_candidates
         for batch in batches_of(subscriptions, defaults, self._settings.register_rows):
@@ -294,7 +308,9 @@ class Broker(OldBroker):
                 parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
                 registered += accepted
                 warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
-                for row, reason in self._index.never_matching(ids):
+                never = self._index.never_matching(ids)
+                cautions.add(self._index, ids, parts[-1].refused.union(row for row, _ in never), batch.locate)
+                for row, reason in never:
                     if row not in parts[-1].refused:
                         hopeless += 1
                         if hopeless <= _NEVER_MATCHING_TOLD:
@@ -315,6 +331,7 @@ class Broker(OldBroker):
             rejected.extend(repeated)
         if hopeless > _NEVER_MATCHING_TOLD:
             warnings.append(f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match")
+        warnings += cautions.warnings()
         if (more := self._index.always_candidates - always) > _MANY_TRIED_ALWAYS:
             warnings.append(
                 f"{more:,} queries have nothing that a document is looked up by: each is evaluated on every document"

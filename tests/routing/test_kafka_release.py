@@ -101,7 +101,7 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
 
 
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    """The same input leads to the release's records and offset metadata, except for the origin of a document."""
+    """The same input leads to the release's records and offset metadata, except for two headers more."""
     sites = Sites(tmp_path, cluster[0], scenario.LINKS)
     paris, oslo = sites.settings["paris"], sites.settings["oslo"]
     scenario.register(sites.settings)
@@ -119,6 +119,7 @@ def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], t
                 assert record["value"].pop("generation") > 0
         for record in new:
             assert record["headers"].pop("origin-site", paris.site) == paris.site
+            record["headers"].pop("arrival-time", None)
         if name.endswith(".matched"):
             old = [one | {"headers": one["headers"] | {"root-site": paris.site}} for one in old]
         assert {one["key"]: one for one in new} == {one["key"]: one for one in old}, name

@@ -14,10 +14,13 @@ import pytest
 pytest.importorskip("pyspark")
 import pyarrow as pa
 from pyspark.sql import Observation
+from pyspark.sql import functions as sf
 from spark_support import SUBSCRIPTIONS, drop, mixed_documents
+from tests.support import modern
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.errors import SettingsError
+from sardonyx.model import to_microseconds
 from sardonyx.spark import dead_letter_rows, join, match_counts, matcher, notification_rows, prepare
 from sardonyx.spark.column import compressed
 from sardonyx.spark.column.shipping import ShippedIndex
@@ -65,6 +68,25 @@ def test_a_column_more_and_all_others_as_they_were(orders, payload):
     assert kinds == [None, "not_well_formed", None, "missing_document_id", "missing_payload", None]
     assert (values[1].error.line, values[1].error.column) == (1, 7)
     assert [value.undecided for value in values] == [[]] * 6
+
+
+def test_modern_filters_and_the_current_time(spark):
+    rows = [(each.document_id, each.payload, each.arrival) for each in modern.DOCUMENTS]
+    frame = spark.createDataFrame(rows, "id string, payload string, at timestamp").repartition(2)
+    matches, now = matcher(modern.FILTERS), matcher([modern.NOW])
+    matches.register("modern")
+    found = frame.select(
+        matches("payload", document_id="id", arrival="at").notifications.subscription_id.alias("column"),
+        matches("payload", document_id="id", arrival=modern.NOON).notifications.subscription_id.alias("fixed"),
+        sf.expr("modern(payload, id, null, unix_micros(at)).notifications.subscription_id").alias("sql"),
+        now("payload", document_id="id").notifications.result.alias("now"),
+        sf.unix_micros(sf.current_timestamp()).alias("spark_us"),
+        "id",
+    )
+    rows = sorted(found.collect(), key=lambda row: row.id)
+    assert [sorted(row.column) for row in rows] == [sorted(row.sql) for row in rows] == modern.EXPECTED
+    assert rows[1].fixed == ["fresh"]
+    assert {to_microseconds(datetime.fromisoformat(row.now[0][5:-6])) for row in rows[:2]} == {rows[0].spark_us}
 
 
 def _published(documents: dict[str, bytes]) -> tuple[set[tuple], set[tuple]]:

@@ -9,6 +9,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from spark_support import drop, orders, pairs
+from tests.support import modern
 
 from sardonyx import Broker, Limits
 from sardonyx.errors import IndexFormatError
@@ -58,6 +59,20 @@ def test_a_batch_that_is_repeated_is_answered_as_before_and_written_once(spark, 
     orders(tmp_path / "in", [2])
     run()
     assert found() == before | {("002.xml", "3")}
+
+
+def test_a_batch_that_is_repeated_has_the_same_time(spark, tmp_path):
+    drop(tmp_path, "now.xq", modern.NOW.query)
+    batch, told = spark.createDataFrame([("1", modern.SENT)], "id string, payload string"), []
+
+    def write(matched, _batch_id):
+        assert matched.columns == ["id", "payload", "matches"]
+        told.append(matched.first().matches.notifications[0].result)
+
+    for batch_id, arrival in ((0, None), (0, None), (1, None), (2, modern.NOON)):
+        columns = {"payload": "payload", "document_id": "id", "arrival": arrival}
+        match_each_batch(tmp_path / "now.xq", tmp_path / "state", write, **columns)(batch, batch_id)
+    assert told[0] == told[1] != told[2] != told[3] == "<now>2020-05-01T12:00:00Z</now>"
 
 
 def test_subscriptions_that_are_being_written_are_waited_for(tmp_path):

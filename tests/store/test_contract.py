@@ -11,6 +11,7 @@ from sardonyx.store import tables
 from sardonyx.store.documents import write_documents
 from sardonyx.store.waiting import let_wait
 from tests.store.conftest import ServiceWay, Start, Way
+from tests.support import modern
 
 
 def test_each_document_notifies_once_and_in_order(way: Way) -> None:
@@ -79,3 +80,18 @@ def test_the_service_retries_when_the_connection_is_lost_in_the_transaction(star
     with patch("sardonyx.store.publishing.write_documents", cut_off):
         way.publish(Document("1", "<a/>"))
     assert (len(calls), way.log()) == (2, ["1:all"])
+
+
+def test_modern_filters_and_the_arrival_that_is_stored(way: Way) -> None:
+    way.register(*modern.FILTERS)
+    way.publish(*modern.DOCUMENTS)
+    pairs = zip(modern.DOCUMENTS, modern.EXPECTED, strict=True)
+    assert sorted(way.log()) == [f"{document.document_id}:{name}" for document, names in pairs for name in names]
+    assert way.column(tables.document.c.received_at) == [document.arrival for document in modern.DOCUMENTS]
+
+
+def test_now_is_when_a_document_was_received(way: Way) -> None:
+    way.register(modern.NOW)
+    way.publish(Document("1", modern.SENT, timestamp=modern.NOON))
+    (told,), (received,) = way.settle(), way.column(tables.document.c.received_at)
+    assert datetime.fromisoformat(told.result[5:-6]) == received > modern.NOON

@@ -15,13 +15,15 @@ import click
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import RECORD, read_all
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.locations import redacted
 
 if TYPE_CHECKING:
     from sardonyx.store import Store
     from sardonyx.store.db.catalog import Catalog
+
+_TOLD = 100
 
 STORE = click.argument("store", metavar="STORE")
 SCHEMA = click.option(
@@ -86,6 +88,13 @@ def _check_matching(catalog: Catalog) -> None:
     catalog.check(MATCHING)
 
 
+def _tell(letters: list[DeadLetter]) -> None:
+    for letter in letters[:_TOLD]:
+        common.warn(str(letter))
+    if len(letters) > _TOLD:
+        common.warn(f"SQL cannot match {len(letters) - _TOLD:,} more subscriptions")
+
+
 def _delay(_context: click.Context, parameter: click.Parameter, seconds: float | None) -> timedelta | None:
     try:
         return None if seconds is None else timedelta(seconds=seconds)
@@ -139,7 +148,7 @@ def register(
       sardonyx relational register postgresql://localhost/shop -s rules.csv --delay 3600
     """
     with _opened(store, schema, _check_matching, makes=True) as opened:
-        from sardonyx.relational import Matcher
+        from sardonyx.relational import Matcher, undecidable_in_database
 
         refused = 0
         for source in sources:
@@ -158,8 +167,7 @@ def register(
         matcher = Matcher(opened)
         with common.progress("conditions") as advance:
             matcher.update(advance)
-        for letter in matcher.refused:
-            common.warn(str(letter))
+        _tell([*matcher.refused, *undecidable_in_database(opened)])
         if always := matcher.population.always_candidates():
             common.warn(
                 f"{always:,} filters have nothing that a document is looked up by: each is evaluated on every one"
@@ -261,7 +269,7 @@ def install(store: str | None, schema: str | None, prints: bool) -> None:
       sardonyx relational install --print
     """
     with common.failures():
-        from sardonyx.relational import installation
+        from sardonyx.relational import installation, undecidable_in_database
 
     if prints:
         with common.failures():
@@ -271,6 +279,7 @@ def install(store: str | None, schema: str | None, prints: bool) -> None:
         raise click.UsageError("STORE is missing")
     with _opened(store, schema, installation.check_installing, makes="://" in store) as opened:
         installation.install(opened)
+        _tell(undecidable_in_database(opened))
 
 
 @relational.command()

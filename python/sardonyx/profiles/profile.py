@@ -22,7 +22,7 @@ from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import format_of
 from sardonyx.inputs.payloads import single
-from sardonyx.model import Document, MatchedNode, in_utc
+from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, in_utc
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
@@ -180,7 +180,7 @@ class Profile(Settings, frozen=True):
         >>> Profile.load("atom").prefixes()["atom"]
         ('http://www.w3.org/2005/Atom', 'http://purl.org/atom/ns#')
         """
-        return self.namespaces | (self.filter_namespaces if language == "xpath" else {})
+        return self.namespaces | (self.filter_namespaces if language in FILTER_LANGUAGES else {})
 
     def defaults(self) -> Defaults:
         """Its prefixes for every language, for `Broker.register_many`."""

@@ -16,5 +16,6 @@ from sardonyx.relational.installation import install
 from sardonyx.relational.listening import listen
 from sardonyx.relational.matcher import Matcher, StepReport
 from sardonyx.relational.population import update
+from sardonyx.store.db.database import undecidable_in_database
 
-__all__ = ["Matcher", "StepReport", "install", "listen", "update"]
+__all__ = ["Matcher", "StepReport", "install", "listen", "undecidable_in_database", "update"]

@@ -19,6 +19,42 @@ _TOKEN = re.compile(
 )
 _BEFORE_STEP = frozenset(["", "@", "::", "(", "[", ",", "/", "//", "|", "+", "-", "=", "!=", "<", "<=", ">", ">="])
 _OPERATORS = frozenset(("and", "or", "div", "mod", "*"))
+_CALLABLE = frozenset(
+    [
+        "last",
+        "position",
+        "count",
+        "id",
+        "local-name",
+        "namespace-uri",
+        "name",
+        "string",
+        "concat",
+        "starts-with",
+        "contains",
+        "substring-before",
+        "substring-after",
+        "substring",
+        "string-length",
+        "normalize-space",
+        "translate",
+        "boolean",
+        "not",
+        "true",
+        "false",
+        "lang",
+        "number",
+        "sum",
+        "floor",
+        "ceiling",
+        "round",
+        "node",
+        "text",
+        "comment",
+        "processing-instruction",
+    ]
+)
+"""The functions and node types of XPath 1.0."""
 _DEEPER = frozenset(("and", "or", "|", "/", "//", "["))
 """Each of these may take libxml2 one call deeper; the core bounds how deep others go."""
 _MOST_DEEP = 4000
@@ -32,6 +68,8 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
     'boolean(/self::node()[boolean(/*[local-name()="x" and namespace-uri()="urn:1"][@id = "a:x"])])'
     >>> standalone("//div div 2 > 1", {"": "urn:1"})
     'boolean(/self::node()[boolean(//*[local-name()="div" and namespace-uri()="urn:1"] div 2 > 1)])'
+    >>> standalone("/a[lower-case(b) = 'c']") is None
+    True
     """
     text = _core.check(query, namespaces, ignore_namespaces)
     known = {"xml": "http://www.w3.org/XML/1998/namespace", **(namespaces or {})}
@@ -48,7 +86,10 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
         parts.append(text[end : match.start()])
         end = match.end()
         is_operator = before not in _BEFORE_STEP and token in _OPERATORS
-        if match.lastgroup == "name" and not is_operator and after not in ("(", "::"):
+        if match.lastgroup == "name" and not is_operator and after == "(":
+            if token not in _CALLABLE:
+                return None
+        elif match.lastgroup == "name" and not is_operator and after != "::":
             is_attribute = before == "@" or (before == "::" and axis == "attribute")
             token = _tested(token, uris, is_attribute, ignore_namespaces)
         elif match.lastgroup == "number":

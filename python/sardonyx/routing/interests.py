@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
@@ -13,31 +14,39 @@ from sardonyx import _core
 from sardonyx.routing.generalisation import generalised
 from sardonyx.subscriptions import tabular
 
-__all__ = ["EVERYTHING", "QUERIES", "Change", "Interests", "conditions"]
+__all__ = ["EVERYTHING", "QUERIES", "Change", "Interests", "conditions", "filters_of"]
 
 EVERYTHING = "/*"
 """The routing query that every document satisfies."""
 
-QUERIES = tabular.SCHEMA.append(pa.field("needs", pa.string()))
-"""Columns of routing queries: those of filters, and what is needed of a document; null for the whole document."""
+QUERIES = tabular.SCHEMA.append(pa.field("needs", pa.string())).append(pa.field("sharper", pa.string()))
+"""Columns of routing queries: those of filters in XPath 1.0, which every release reads, and two more.
+
+`needs` is what is needed of a document; null for the whole document. `sharper` is null, or a JSON object with `query`,
+`language`, `namespaces` and `ignore_namespaces` of a filter that takes fewer documents, for sites that can read it.
+"""
+
+_BEYOND_XPATH_1 = r"(-case|ends-with|exists|matches|replace|contains-words)\s*\("
+"""Found in every `xpath` filter that calls a function which XPath 1.0 lacks, and in few others."""
 
 
 def conditions(subscriptions: pa.Table) -> pa.Table:
     """Subscriptions as the filters that decide who needs a document: the function `map` of the paper on ONYX.
 
-    Filters stay as they are. Of a transformation its matching part is left, and of a join the pattern of each block:
-    whoever has something for a document is satisfied by it here, but not always the other way round. The table has the
-    columns `QUERIES` and the same ids.
+    Filters in XPath 1.0 stay as they are, and others are weakened to it. Of a transformation its matching part is left,
+    and of a join the pattern of each block: whoever has something for a document is satisfied by it here, but not
+    always the other way round. None depends on the time. The table has the columns `QUERIES` and the same ids.
 
     >>> join = "//order->o[sku->a] FOLLOWED BY{a = b, 1 h} //shipment->s[sku->b]"
     >>> conditions(pa.table({"subscription_id": ["1"], "query": [join], "language": ["xscl"]}))["query"].to_pylist()
     ['(//order[./sku]) or (//shipment[./sku])']
     """
     table = tabular.from_table(subscriptions).table.combine_chunks()
-    is_filter = pc.equal(pc.fill_null(table["language"], "xpath"), "xpath")
-    others = table.filter(pc.invert(is_filter))
-    filters = table.filter(is_filter)
-    filters = filters.append_column(QUERIES.field("needs"), pa.nulls(filters.num_rows, pa.string()))
+    may_be_beyond = pc.fill_null(pc.match_substring_regex(table["query"], _BEYOND_XPATH_1), False)
+    stays = pc.and_not(pc.equal(pc.fill_null(table["language"], "xpath"), "xpath"), may_be_beyond)
+    others, filters = table.filter(pc.invert(stays)), table.filter(stays)
+    for name in ("needs", "sharper"):
+        filters = filters.append_column(QUERIES.field(name), pa.nulls(filters.num_rows, pa.string()))
     if not others.num_rows:
         return filters
     found = pa.record_batch(_core.conditions(others))
@@ -51,11 +60,29 @@ def conditions(subscriptions: pa.Table) -> pa.Table:
         "language": nothing,
         "namespaces": found["namespaces"],
         "stream": streams,
-        "ignore_namespaces": no,
+        "ignore_namespaces": found["ignore_namespaces"],
         "notify_empty": no,
         "needs": found["needs"],
+        "sharper": found["sharper"],
     }
     return pa.concat_tables([filters, pa.table(mapped, schema=QUERIES)])
+
+
+def filters_of(queries: pa.Table) -> list[pa.Table]:
+    """Routing queries as subscriptions to register in turn: all in XPath 1.0, and then the sharper ones.
+
+    A sharper filter replaces the other one of its id, which stays if it is refused. Raises `ValueError` or `TypeError`
+    if one is no JSON object with the fields of a filter.
+
+    >>> given = pa.table({"subscription_id": ["1"], "query": ["/a[ends-with(b, 'c')]"]})
+    >>> [table["query"].to_pylist() for table in filters_of(conditions(given))]
+    [['/a[contains(b, "c")]'], ["/a[ends-with(b, 'c')]"]]
+    """
+    tables = [queries.select(tabular.FIELDS) if "needs" in queries.column_names else queries]
+    if "sharper" in queries.column_names and queries["sharper"].null_count < queries.num_rows:
+        rows = queries.filter(pc.is_valid(queries["sharper"])).to_pylist()
+        tables.append(pa.Table.from_pylist([{**row, **json.loads(row["sharper"])} for row in rows], tabular.SCHEMA))
+    return tables
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,12 +15,11 @@ from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.routing.interests import EVERYTHING, Change, Interests
+from sardonyx.routing.interests import EVERYTHING, Change, Interests, filters_of
 from sardonyx.routing.parts import IN_PARTS, Part, needed, part_of, read_needs
 from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings
-from sardonyx.subscriptions import tabular
 from sardonyx.system.durable import read_json, write_json
 
 __all__ = ["Router"]
@@ -133,7 +132,7 @@ class Router:
         self.needs[news.site] = needed([self.needs.get(news.site, frozenset()), lines])
         ending = pc.if_else(pc.is_null(needs), "\n", f"{IN_PARTS}\n")
         ids = pc.binary_join_element_wise(news.site, ending, queries["subscription_id"], "").combine_chunks()
-        queries = queries.select(tabular.FIELDS) if "needs" in queries.column_names else queries
+        plain, *sharper = filters_of(queries.set_column(0, "subscription_id", ids))
         targets = [f"{news.site}\n", f"{news.site}{IN_PARTS}\n"]
         former = []
         if isinstance(news, Interests) or known is None:
@@ -146,10 +145,12 @@ class Router:
             former += [target + name for target in targets for name in news.withdrawn]
             former += sorted(changed - set(ids.to_pylist()))
         # New ones first: while both are there, a link carries too much, and never too little.
-        report = self._wanted.register_many(queries.set_column(0, "subscription_id", ids))
+        report = self._wanted.register_many(plain)
         # What this site cannot read, because its limits are lower, stands for everything.
         unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
         self._wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
+        for table in sharper:
+            self._wanted.register_many(table)
         self._wanted.unregister(former)
         if isinstance(news, Interests):
             self.needs[news.site] = lines

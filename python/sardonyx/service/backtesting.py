@@ -12,6 +12,8 @@ from datetime import date
 from itertools import islice
 from typing import Any
 
+import pyarrow as pa
+
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import Explanation, Part
@@ -24,7 +26,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 
-__all__ = ["backtest", "broker_of", "misplaced", "warnings", "with_recipient"]
+__all__ = ["backtest", "broker_of", "cautions", "misplaced", "warnings", "with_recipient"]
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document, whose id is its number, and the subscriptions that it satisfies, names those to notify."""
@@ -44,10 +46,17 @@ def broker_of(queries: Queries, draft: Subscription) -> Broker:
     """A broker with only this subscription. Raises `SubscriptionError`."""
     broker = Broker(queries.broker_settings)
     with python_warnings.catch_warnings():
-        # That it can never match shows in the answer.
+        # `cautions` has them.
         python_warnings.simplefilter("ignore")
         broker.register(draft)
     return broker
+
+
+def cautions(broker: Broker, subscription_id: str) -> list[str]:
+    """Why a subscription of a broker can never match, may mislead or cannot be indexed."""
+    ids = pa.array([subscription_id])
+    never = [f"It can never match: {reason}" for _, reason in broker.index.never_matching(ids)]
+    return [*never, *(f"Note: {reason}" for _, reason in broker.index.warnings(ids))]
 
 
 def backtest(

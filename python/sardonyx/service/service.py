@@ -284,6 +284,7 @@ class Service(Queries):
         warnings = (
             *report.warnings,
             *lag,
+            *self.population.undecidable(subscription.subscription_id),
             *backtesting.warnings(self, self.settings.limits, subscription, area, self.references),
         )
         if delay is not None or subscription.language == "xscl":
@@ -322,7 +323,8 @@ class Service(Queries):
             subscriptions, defaults, _PART_ROWS, max_refused=max_refused
         )
         self._refresh()
-        return replace(report, warnings=(*report.warnings, *self.population.update_database()))
+        lag = self.population.update_database()
+        return replace(report, warnings=(*report.warnings, *lag, *self.population.undecidable()))
 
     def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
         def publish_refusal(stream: str) -> str | None:

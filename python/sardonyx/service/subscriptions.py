@@ -17,7 +17,7 @@ from sardonyx.service.areas.selection import Areas
 from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
-from sardonyx.store.db.database import installation_lags
+from sardonyx.store.db.database import installation_lags, undecidable_in_database
 
 __all__ = ["LiveSubscriptions"]
 
@@ -98,6 +98,12 @@ class LiveSubscriptions:
             _log.warning("in-database matching is not up to date yet: %s", error)
             return ("documents inserted by SQL are not matched with this change yet; the service keeps trying",)
         return ()
+
+    def undecidable(self, subscription_id: str | None = None) -> tuple[str, ...]:
+        """A warning if in-database matching cannot decide this subscription, or any."""
+        letters = undecidable_in_database(self._store, subscription_id)
+        more = f" (and {len(letters) - 1:,} more in the store)" if len(letters) > 1 else ""
+        return tuple(f"subscription {each.subscription_id!r}{more}: {each.message}" for each in letters[:1])
 
     def _update_database(self, patience: float = 3600) -> None:
         from sardonyx.relational import update  # slow to import, and rarely needed

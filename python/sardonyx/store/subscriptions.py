@@ -22,7 +22,7 @@ from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx import _core
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, SubscriptionFileError, from_core
-from sardonyx.model import DeadLetter, Namespaces
+from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces
 from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
@@ -30,6 +30,7 @@ from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.cautions import Cautions
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.sources import batches_of
 from sardonyx.subscriptions.tabular import FIELDS, Defaults, SubscriptionBatch
@@ -100,6 +101,7 @@ class Registration:
         self._batches: list[Registered] = []
         self._refused: list[DeadLetter] = []
         self._warnings: list[str] = []
+        self._cautions = Cautions()
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
@@ -133,6 +135,7 @@ class Registration:
             with pa.ipc.open_stream(file) as reader:
                 versions = [self._write([part]) for part in reader] if part_rows else []
                 version = versions[-1] if versions else self._write(reader)
+        self._warnings += self._cautions.warnings()
         for name, count in self._cleared.items():
             first = self._first_cleared[name]
             self._warnings.append(f"rows that clear the {name} of a subscription: {count:,}, the first: {first!r}")
@@ -164,9 +167,11 @@ class Registration:
         for row, error in errors.items():
             self._refuse(batch, row, error)
         self._warnings += (*given.warnings, *tabular.look_alikes(batch, errors))
-        for row, reason in index.never_matching(ids):
+        never = dict(index.never_matching(ids))
+        for row, reason in never.items():
             place = None if batch.locate is None else batch.locate(row)
             self._warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
+        self._cautions.add(index, ids, errors.keys() | never.keys(), batch.locate)
         last = {name: row for row, name in enumerate(ids.to_pylist()) if row not in errors}
         rows = pa.array(sorted(last.values()), pa.int64())
         columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
@@ -177,7 +182,7 @@ class Registration:
         columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
         columns["language"] = pc.fill_null(fields["language"], "xpath")
         for stream, prefixes in self._policy.namespaces.items():
-            for language in ("xpath", "xquery", "xscl"):
+            for language in (*FILTER_LANGUAGES, "xquery", "xscl"):
                 applies = pc.and_(pc.equal(fields["stream"], stream), pc.equal(columns["language"], language))
                 default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
                 columns["namespaces"] = pc.coalesce(columns["namespaces"], default)

@@ -19,7 +19,7 @@ import pyarrow.compute as pc
 
 from sardonyx.compat.members import OldRefused
 from sardonyx.errors import InvalidFieldError, SardonyxError, SubscriptionError
-from sardonyx.model import DeadLetter, Namespaces, Subscription, is_unicode
+from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Namespaces, Subscription, is_unicode
 from sardonyx.subscriptions import typography
 
 __all__ = [
@@ -202,12 +202,17 @@ def _json_of(namespaces: Namespaces | None) -> str | None:
     return None if namespaces is None else json.dumps(dict(namespaces))
 
 
+def are_filters(languages: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Which values of a column `language` are those of filters; null is `xpath`."""
+    return pc.is_in(pc.fill_null(languages, "xpath"), value_set=pa.array(FILTER_LANGUAGES))
+
+
 def apply_defaults(table: pa.Table, defaults: Defaults | None) -> pa.Table:
     """The table with the defaults filled in where a row says nothing; a false `ignore_namespaces` says nothing."""
     if defaults is None or defaults == Defaults():
         return table
     columns = {name: table.column(name) for name in table.column_names}
-    filters = pc.equal(pc.fill_null(columns["language"], "xpath"), "xpath")
+    filters = are_filters(columns["language"])
     if defaults.filter_namespaces is not None:
         filled = pc.fill_null(columns["namespaces"], _json_of(defaults.filter_namespaces))
         columns["namespaces"] = pc.if_else(filters, filled, columns["namespaces"])

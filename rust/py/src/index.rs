@@ -117,6 +117,12 @@ impl Batch {
     }
 }
 
+/// Does something with a column of subscription ids.
+fn with_ids<T>(ids: &Chunks, take: impl FnOnce(&mut dyn Iterator<Item = &str>) -> T) -> Result<T, Failed> {
+    let texts = ids.0.iter().map(|chunk| strings(chunk, "subscription_ids")).collect::<PyResult<Vec<_>>>()?;
+    Ok(take(&mut texts.iter().flat_map(|chunk| chunk.iter()).map(Option::unwrap_or_default)))
+}
+
 /// Registering this many rows at once frees enough memory to be worth giving back.
 const LARGE_BATCH: usize = 10_000;
 
@@ -229,7 +235,7 @@ impl Index {
         let Batches(batches) = table;
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
-            let refused = registration::register(&self.subscriptions, &columns)?;
+            let refused = registration::register(&self.subscriptions, &columns, self.limits.query)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }
@@ -258,7 +264,8 @@ impl Index {
         notify_empty: bool,
     ) -> PyResult<Option<Bound<'py, PyDict>>> {
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
-        let refused = work(py, || registration::register(&self.subscriptions, &[Columns::one(&row)]))?;
+        let refused =
+            work(py, || registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query))?;
         refused.first().map(|(_, _, fields)| fields.to_dict(py)).transpose()
     }
 
@@ -290,12 +297,11 @@ impl Index {
     }
 
     fn never_matching(&self, py: Python<'_>, subscription_ids: Chunks) -> PyResult<Vec<(usize, String)>> {
-        let chunks = subscription_ids.0;
-        work(py, || {
-            let texts = chunks.iter().map(|chunk| strings(chunk, "subscription_ids")).collect::<PyResult<Vec<_>>>()?;
-            let ids = texts.iter().flat_map(|chunk| chunk.iter()).map(Option::unwrap_or_default);
-            Ok(self.subscriptions.view().never_matching(ids))
-        })
+        work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().never_matching(ids)))
+    }
+
+    fn warnings(&self, py: Python<'_>, subscription_ids: Chunks) -> PyResult<Vec<(usize, String)>> {
+        work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().warnings(ids)))
     }
 
     fn published_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {

@@ -8,7 +8,8 @@ use arrow_array::{Array, BooleanArray, RecordBatch, StringArray};
 use arrow_schema::DataType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use sardonyx_core::subscriptions::{Given, Language, Subscriptions};
+use sardonyx_core::subscriptions::{Given, Language, Subscriptions, decompose};
+use sardonyx_core::xpath::parser::QueryLimits;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -109,12 +110,13 @@ impl Columns {
         };
         let language = match field(&self.languages, row) {
             None | Some("xpath") => return Ok((id, query, Language::XPath)),
+            Some("xpath3") => return Ok((id, query, Language::XPath3)),
             Some("xquery") => Language::XQuery,
             Some("xscl") => Language::Xscl,
             Some(other) => {
                 let message = format!(
-                    "the language '{other}' is not available; there are 'xpath' (filters), 'xquery' (transformations) \
-                     and 'xscl' (joins)"
+                    "the language '{other}' is not available; there are 'xpath' and 'xpath3' (filters), 'xquery' \
+                     (transformations) and 'xscl' (joins)"
                 );
                 return Err(Fields::new("unsupported", message));
             }
@@ -195,13 +197,26 @@ pub(crate) fn given<T>(batches: &[Columns], take: impl FnOnce(&[Given<'_>], Refu
     take(&given, refused)
 }
 
+/// Why a subscription is refused, and that `xpath3` takes what `xpath` does not.
+fn with_hint(mut fields: Fields, given: &Given<'_>, limits: QueryLimits) -> Fields {
+    let is_untold = given.language == Language::XPath && !fields.message.contains("xpath3");
+    if is_untold && decompose(&Given { language: Language::XPath3, ..*given }, limits).is_ok() {
+        fields.message.push_str("; the query is valid in the language 'xpath3'");
+    }
+    fields
+}
+
 /// Registers batches; gives the rows that were refused.
-pub(crate) fn register(subscriptions: &Subscriptions, batches: &[Columns]) -> Result<Refused, Failed> {
+pub(crate) fn register(
+    subscriptions: &Subscriptions,
+    batches: &[Columns],
+    limits: QueryLimits,
+) -> Result<Refused, Failed> {
     given(batches, |given, mut refused| {
         refused.extend(subscriptions.register(given)?.into_iter().map(|(row, refusal)| {
             // Rows ascend.
             let at = given.partition_point(|entry| entry.row < row);
-            (row, Some(given[at].id.to_owned()), refusal.into())
+            (row, Some(given[at].id.to_owned()), with_hint(refusal.into(), &given[at], limits))
         }));
         refused.sort_by_key(|(row, _, _)| *row);
         Ok(refused)

@@ -143,12 +143,15 @@ class OwnInterests:
 
     def change(self, subscriptions: pa.Table, gone: Iterable[str] = ()) -> None:
         """Subscriptions that are new or changed (`tabular.SCHEMA`), and the ids of those that are gone."""
+        self._announce(Interests.of(self.site, 0, subscriptions).queries, gone)
+
+    def _announce(self, queries: pa.Table, gone: Iterable[str]) -> None:
         touched = set()
         for name in gone:
             number = crc32(name.encode()) % PARTS
             if self._rows.get(number, {}).pop(name, None) is not None:
                 touched.add(number)
-        for row in Interests.of(self.site, 0, subscriptions).queries.to_pylist():
+        for row in queries.to_pylist():
             name = row["subscription_id"]
             number = crc32(name.encode()) % PARTS
             said = {key: value for key, value in row.items() if value not in (None, False)}
@@ -161,15 +164,18 @@ class OwnInterests:
                 continue
             part = f"[{','.join(rows)}]".encode()
             if len(part) > PART_BYTES:
+                part = json.dumps([_without_sharper(row) for row in _rows(part)], separators=(",", ":")).encode()
+            if len(part) > PART_BYTES:
                 # Too much is slow, too little would be lost.
                 part = json.dumps([{"subscription_id": f"part {number}", "query": "/*"}]).encode()
             self._parts[number] = part
             self.digests[number] = _digest(part)
 
     def replace(self, queries: pa.Table) -> None:
-        """All queries anew; parts that stay the same are not announced again."""
+        """All routing queries anew, for whole documents; parts that stay the same are not announced again."""
         there = set(queries["subscription_id"].to_pylist())
-        self.change(queries, [name for rows in self._rows.values() for name in rows if name not in there])
+        gone = [name for rows in self._rows.values() for name in rows if name not in there]
+        self._announce(queries.drop_columns("needs"), gone)
 
     def records(self, announced: Announcement, other: Announcement | None = None) -> list[tuple[bytes, bytes | None]]:
         """The records that announce these queries to somebody who knows another announcement."""
@@ -188,6 +194,10 @@ def _records(
     ]
     found += [(f"{site}/{number}".encode(), None) for number in there if number not in announced.parts]
     return [*found, (site.encode(), announced.to_bytes())]
+
+
+def _without_sharper(row: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in row.items() if key != "sharper"}
 
 
 def _digest(part: bytes) -> str:

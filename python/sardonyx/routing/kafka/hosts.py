@@ -15,7 +15,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
 from sardonyx.model import Document, Subscription
 from sardonyx.routing.hosts import Host, Place, choose_hosts, near
-from sardonyx.routing.interests import Interests, conditions
+from sardonyx.routing.interests import Interests, conditions, filters_of
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcements
 from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
@@ -83,7 +83,8 @@ def find_hosts(
         if registered in new and site != settings.site:
             raise _taken(settings, registered, site)
     asking = Broker(BrokerSettings(limits=settings.limits))
-    asking.register_many(conditions(tabular.from_records((one, None) for one in new.values()).table))
+    for table in filters_of(conditions(tabular.from_records((one, None) for one in new.values()).table)):
+        asking.register_many(table)
     wanting: dict[str, list[int]] = {name: [] for name in new}
     for row, names in enumerate(asking.match_batch([document for _, document in documents]).ids()):
         for name in names:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from sardonyx.broker import Broker
 from sardonyx.model import Document
+from sardonyx.routing.interests import filters_of
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcements
 from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
@@ -218,7 +219,8 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
                 takers.append(Taker(site, neighbour, None, None))
                 continue
             wanted = Broker(BrokerSettings(limits=settings.limits))
-            wanted.register_many(known.queries(site).drop_columns("needs"))
+            for table in filters_of(known.queries(site)):
+                wanted.register_many(table)
             takers += [Taker(site, neighbour, name, wanted[name].query) for name in wanted.match(document)]
     return takers
 

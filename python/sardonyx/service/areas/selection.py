@@ -186,7 +186,7 @@ def _selected(subscription: Subscription, document: Document) -> list[Span] | No
     """Where the nodes stand that a filter selects; None if that cannot be said."""
     broker = Broker(BrokerSettings(node_limit=_NODES))
     try:
-        broker.register(subscription)
+        broker.register_many([subscription])
         # It is of the stream that the subscription reads: otherwise nobody would ask.
         found = broker.match(
             Document("document", document.payload, subscription.stream, arrival=document.arrival), nodes=True

@@ -41,7 +41,7 @@ class Condition:
 
 
 def marks(
-    parts: Sequence[Part], text: str, namespaces: Namespaces | None
+    parts: Sequence[Part], text: str, namespaces: Namespaces | None, language: str = "xpath"
 ) -> tuple[list[Mark], dict[str, tuple[int, ...]]]:
     """What a filter selected in a document, and each value that it compares, with the outcome.
 
@@ -63,7 +63,7 @@ def marks(
     for number, (_, every, fitting) in enumerate(comparisons):
         queries[f"failed {number}"] = every
         queries[f"held {number}"] = fitting
-    nodes = _nodes(queries, text, namespaces)
+    nodes = _nodes(queries, text, namespaces, language)
     compared = {span: "failed" for name in nodes if name.startswith("failed") for span in _spans(nodes[name])}
     compared |= {span: "held" for name in nodes if name.startswith("held") for span in _spans(nodes[name])}
     lines = {}
@@ -101,11 +101,12 @@ def _compared(parts: Iterable[Part]) -> Iterator[tuple[str, str, str]]:
             yield text, path, f"{path}[{test}]"
 
 
-def _nodes(queries: dict[str, str], text: str, namespaces: Namespaces | None) -> dict[str, tuple[MatchedNode, ...]]:
+def _nodes(
+    queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath"
+) -> dict[str, tuple[MatchedNode, ...]]:
     """The nodes that each query selects; what is no query selects nothing."""
     broker = Broker()
-    rows = [{"subscription_id": name, "query": query, "namespaces": namespaces} for name, query in queries.items()]
-    broker.register_many(rows)
+    broker.register_many((name, query, language, namespaces) for name, query in queries.items())
     try:
         return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}
     except SardonyxError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sardonyx.model import Subscription
+from sardonyx.model import FILTER_LANGUAGES, Subscription
 from sardonyx.service import backtesting
 from sardonyx.service.console.rendering import counted
 from sardonyx.service.service import Service
@@ -27,7 +27,7 @@ def why_none(service: Service, draft: Subscription, area: str | None, backtest: 
     )
     if elsewhere is not None or backtest.matched:
         return elsewhere
-    if draft.language == "xpath" and not draft.ignore_namespaces:
+    if draft.language in FILTER_LANGUAGES and not draft.ignore_namespaces:
         others = service.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
         if others:
             return f"{counted(others, 'document')} would match if namespaces did not count. Is a prefix missing?"

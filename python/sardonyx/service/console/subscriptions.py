@@ -9,6 +9,7 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import why_none
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
@@ -60,6 +61,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             told=[(each, documents.get(each.document or 0)) for each in told],
             backtest=backtest,
             hint=None if backtest is None else why_none(service, known.subscription, known.area, backtest),
+            cautions=cautions(broker_of(service, known.subscription), subscription_id),
             drawing=drawn([("subscription", area)]),
             feed=feed,
             is_only_here=is_only_here(request),

@@ -25,11 +25,12 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation, Part
-from sardonyx.model import Document, Namespaces, Subscription
+from sardonyx.model import FILTER_LANGUAGES, Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.access.stored import turn
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
+from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -76,6 +77,11 @@ class Fields:
         known = {name: str(given[name]) for name in cls.__dataclass_fields__ if isinstance(given.get(name), str)}
         return cls(**{name: value.replace("\r\n", "\n") for name, value in known.items()})
 
+    @property
+    def is_filter(self) -> bool:
+        """Whether the language is one of filters."""
+        return self.language in FILTER_LANGUAGES
+
 
 @dataclass(slots=True)
 class Answer:
@@ -85,6 +91,8 @@ class Answer:
     backtest: Backtest | None = None
     hint: str | None = None
     """Why it may have matched nothing."""
+    cautions: list[str] = field(default_factory=list)
+    """What registering it would warn of."""
     parts: list[Part] = field(default_factory=list)
     value_lines: dict[str, tuple[int, ...]] = field(default_factory=dict)
     """Where the values stand that a part compares."""
@@ -282,6 +290,8 @@ class Trial:
             area = as_geojson(fields.area) if fields.area.strip() else None
             if draft.query:
                 answer.backtest = self._service.backtest(draft, area=area, payloads=False)
+                alone = broker_of(self._service, self._service.population.complete(draft))
+                answer.cautions = cautions(alone, draft.subscription_id)
                 answer.hint = why_none(self._service, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error
@@ -297,8 +307,10 @@ class Trial:
                         self._service.population.complete(draft), document
                     )
                     answer.parts = essential(answer.explanation.parts)
-                    if draft.language == "xpath":
-                        found, answer.value_lines = marks(answer.explanation.parts, text, draft.namespaces)
+                    if draft.language in FILTER_LANGUAGES:
+                        found, answer.value_lines = marks(
+                            answer.explanation.parts, text, draft.namespaces, draft.language
+                        )
                 if profile is not None:
                     self._compare_areas(answer, profile, document, number, draft, area)
                 if answer.explanation is not None and (answer.is_elsewhere or not answer.explanation.matched):

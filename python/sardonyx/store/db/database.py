@@ -13,6 +13,7 @@ from typing import Any, Self
 
 import sqlalchemy as sa
 
+from sardonyx.model import DeadLetter
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
 from sardonyx.store.db import engines
@@ -29,6 +30,13 @@ _TO_DRAIN = {
     tables.held_notification: ("SELECT", "DELETE"),
     tables.waiting_document: ("SELECT", "UPDATE"),
 }
+
+_BEYOND = {
+    "xpath": "it is too large for xpath(), or calls a function that XPath 1.0 lacks",
+    "xpath3": "xpath() knows only XPath 1.0",
+    "xquery": "it is a transformation",
+}
+"""By language, why PostgreSQL cannot evaluate a query."""
 
 
 class Database:
@@ -183,11 +191,35 @@ def installation_lags(database: Database) -> bool:
     if database.engine.dialect.name != "postgresql":
         return False
     with database.reading() as connection:
-        # Resolving a name is served from the server's cache; `Catalog.has` would query its catalog.
-        function = literal(database.namespace.qualified("matching_subscriptions(bigint[], boolean, boolean)"))
-        execute = executor(connection)
-        is_installed = execute(f"SELECT to_regprocedure({function})")[0][0]
-        return bool(is_installed and execute("SELECT version FROM store EXCEPT SELECT version FROM matching_state"))
+        lag = "SELECT version FROM store EXCEPT SELECT version FROM matching_state"
+        return _is_installed(database, connection) and bool(executor(connection)(lag))
+
+
+def undecidable_in_database(database: Database, subscription_id: str | None = None) -> list[DeadLetter]:
+    """The subscriptions that in-database matching cannot decide, with the reasons; of all, or of the one with this id.
+
+    These are transformations, and filters beyond XPath 1.0 whose conditions are not enough, as of the last
+    `sardonyx.relational.update`. Empty unless in-database matching is installed. Thread-safe.
+    """
+    if database.engine.dialect.name != "postgresql":
+        return []
+    asked = sa.text(
+        "SELECT s.subscription_id, s.language FROM verification AS v JOIN subscription AS s ON s.number = v.number "
+        f"WHERE v.xpath IS NULL {'' if subscription_id is None else 'AND s.subscription_id = :id'} ORDER BY 1"
+    )
+    with database.reading() as connection:
+        rows = connection.execute(asked, {"id": subscription_id}).all() if _is_installed(database, connection) else []
+    outcome = "where a document inserted by SQL may satisfy it, that is a dead letter"
+    return [
+        DeadLetter("unsupported", f"in-database matching cannot decide it, for {_BEYOND[kind]}: {outcome}", None, name)
+        for name, kind in rows
+    ]
+
+
+def _is_installed(database: Database, connection: sa.Connection) -> bool:
+    # Resolving a name is served from the server's cache; `Catalog.has` would query its catalog.
+    function = literal(database.namespace.qualified("matching_subscriptions(bigint[], boolean, boolean)"))
+    return bool(executor(connection)(f"SELECT to_regprocedure({function})")[0][0])
 
 
 class Turns:

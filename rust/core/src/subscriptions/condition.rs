@@ -2,12 +2,14 @@
 //! what it needs of a document.
 
 use super::register::{Given, Language, Refusal, said};
+use crate::index::{Compiled, Compiler};
 use crate::join;
 use crate::projection;
 use crate::transform;
-use crate::xpath::ast::{Constant, Query};
+use crate::xpath::ast::{Constant, ExprId, Query, QueryBuilder};
 use crate::xpath::parser::{self, Parser, QueryLimits};
 use crate::xpath::symbols::Symbols;
+use crate::xpath::weaken::{self, Target, weaken};
 use crate::xpath::{alternatives, display};
 use crate::xquery;
 use crate::xscl;
@@ -18,17 +20,29 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 pub struct Condition {
     /// The query.
     pub query: String,
+    /// Its language.
+    pub language: Language,
     /// Its prefixes, each with the URIs that it stands for.
     pub namespaces: Vec<(String, Vec<String>)>,
+    /// Whether it compares local names only.
+    pub ignore_namespaces: bool,
 }
 
 /// Which documents a subscription wants, and what of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Who has something for a document satisfies this; `None` if that may be any document.
+    /// Who has something for a document satisfies this, which is XPath 1.0; `None` if that may be any document.
     pub condition: Option<Condition>,
+    /// The same in any language of filters, where that may take fewer documents. Neither reads the current time.
+    pub sharper: Option<Condition>,
     /// What it needs of a document, as lines of [`projection`]; `None` if that is everything.
     pub needs: Option<Vec<String>>,
+}
+
+impl Wanted {
+    fn of(condition: Option<Condition>, sharper: Option<Condition>) -> Wanted {
+        Wanted { sharper: sharper.filter(|sharper| Some(sharper) != condition.as_ref()), condition, needs: None }
+    }
 }
 
 /// What a subscription wants.
@@ -44,19 +58,6 @@ pub fn wanted(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal>
     outcome.unwrap_or_else(|panic| Err(Refusal::Internal(said(&*panic))))
 }
 
-/// The condition, if it can be read again; what is longer than a query may be stands for any document.
-fn read_again(condition: Condition, limits: QueryLimits) -> Option<Condition> {
-    let bound = condition.namespaces.iter().map(|(prefix, uris)| {
-        let uris = uris.iter().map(String::as_str);
-        Some((prefix.as_str(), alternatives::namespace(uris).ok()?))
-    });
-    let bound: Vec<(&str, String)> = bound.collect::<Option<_>>()?;
-    let namespaces: Vec<(&str, &str)> = bound.iter().map(|(prefix, uri)| (*prefix, uri.as_str())).collect();
-    let context = parser::StaticContext { namespaces: &namespaces, ignore_namespaces: false, limits };
-    let is_sound = Parser::default().parse(&condition.query, &context, &mut Symbols::default()).is_ok();
-    is_sound.then_some(condition)
-}
-
 fn any_of(filters: &[String]) -> String {
     match filters {
         [] => "false()".to_owned(),
@@ -70,11 +71,20 @@ fn given_namespaces(given: &Given<'_>) -> Vec<(String, Vec<String>)> {
 }
 
 fn filter(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
-    let context =
-        parser::StaticContext { namespaces: given.namespaces, ignore_namespaces: given.ignore_namespaces, limits };
-    Parser::default().parse(given.query, &context, &mut Symbols::default())?;
-    let condition = Condition { query: given.query.to_owned(), namespaces: given_namespaces(given) };
-    Ok(Wanted { condition: Some(condition), needs: None })
+    let (mut compiler, mut symbols) = (Compiler::default(), Symbols::default());
+    let compiled = given.compile(&mut compiler, limits, &mut symbols)?;
+    let Given { language, ignore_namespaces, .. } = *given;
+    let own =
+        Condition { query: given.query.to_owned(), language, namespaces: given_namespaces(given), ignore_namespaces };
+    let source = compiled.builder.query(compiled.source);
+    if language == Language::XPath && weaken::is_core(source) {
+        return Ok(Wanted { condition: Some(own), ..Wanted::default() });
+    }
+    let weakened =
+        |target| written(&[weaken(compiled.query(), compiled.constants(), &symbols, target)?], &symbols, limits);
+    let condition = weakened(Target::Core);
+    let sharper = if weaken::uses_now(source) { weakened(Target::Extended) } else { Some(own) };
+    Ok(Wanted::of(condition, sharper))
 }
 
 fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
@@ -82,23 +92,50 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refu
         xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: given.namespaces, limits })?;
     let mut symbols = Symbols::default();
     let filters = if given.notify_empty { None } else { transform::filters_of(&module, &mut symbols) };
-    let wanted = Wanted { condition: None, needs: projection::needs(&module) };
-    let Some(filters) = filters else { return Ok(wanted) };
-    // The query may bind prefixes itself, so each namespace gets one of its own.
-    let expressions: Vec<(Query<'_>, &[Constant])> =
-        filters.iter().map(|filter| (filter.query(), &filter.constants[..])).collect();
-    let Some((texts, uris)) = display::texts(&expressions, &symbols) else { return Ok(wanted) };
-    let query = any_of(&texts);
-    let prefixes = (1..).map(|number| format!("n{number}"));
-    let namespaces = prefixes.zip(uris.iter().map(|uri| alternatives::uris(uri))).collect();
-    Ok(Wanted { condition: read_again(Condition { query, namespaces }, limits), ..wanted })
+    let needs = projection::needs(&module);
+    let Some(filters) = filters else { return Ok(Wanted { needs, ..Wanted::default() }) };
+    let filters: Vec<QueryBuilder> =
+        filters.into_iter().map(|filter| QueryBuilder { cells: filter.cells, constants: filter.constants }).collect();
+    let is_core = filters.iter().all(|filter| weaken::is_core(whole(filter)));
+    if let Some(condition) = is_core.then(|| written(&filters, &symbols, limits)).flatten() {
+        return Ok(Wanted { condition: Some(condition), sharper: None, needs });
+    }
+    let weakened = |target| {
+        let each = filters.iter().map(|filter| {
+            let mut builder = filter.clone();
+            let compiled = Compiled::new(&mut builder, whole(filter).root, &symbols);
+            weaken(compiled.query(), compiled.constants(), &symbols, target)
+        });
+        written(&each.collect::<Option<Vec<_>>>()?, &symbols, limits)
+    };
+    Ok(Wanted { needs, ..Wanted::of(weakened(Target::Core), weakened(Target::Extended)) })
 }
 
+/// It needs whole documents: the name of a notification has the places of nodes in their documents.
 fn join(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
     let query =
         xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: given.namespaces, limits })?;
-    let filters: Vec<String> = query.blocks.iter().map(join::filter_of).collect();
-    let condition = Condition { query: any_of(&filters), namespaces: given_namespaces(given) };
-    // The name of a notification has the places of nodes in their documents.
-    Ok(Wanted { condition: read_again(condition, limits), needs: None })
+    let blocks: Vec<String> = query.blocks.iter().map(join::filter_of).collect();
+    // What is longer than a query may be stands for any document.
+    Ok(filter(&Given { query: &any_of(&blocks), language: Language::XPath, ..*given }, limits).unwrap_or_default())
+}
+
+/// The filter whose root is the last cell.
+fn whole(filter: &QueryBuilder) -> Query<'_> {
+    filter.query(filter.cells.len() as ExprId - 1)
+}
+
+/// Alternatives as one filter in `xpath`; `None` if that cannot be written, or is larger than a query may be.
+fn written(filters: &[QueryBuilder], symbols: &Symbols, limits: QueryLimits) -> Option<Condition> {
+    let expressions: Vec<(Query<'_>, &[Constant])> =
+        filters.iter().map(|filter| (whole(filter), &filter.constants[..])).collect();
+    // A query may bind prefixes itself, so each namespace gets one of its own.
+    let (texts, uris) = display::texts(&expressions, symbols)?;
+    let query = any_of(&texts);
+    let prefixes: Vec<String> = (1..=uris.len()).map(|number| format!("n{number}")).collect();
+    let bound: Vec<(&str, &str)> = prefixes.iter().map(String::as_str).zip(uris.iter().map(String::as_str)).collect();
+    let context = parser::StaticContext { namespaces: &bound, ignore_namespaces: false, limits };
+    Parser::default().parse(&query, &context, &mut Symbols::default()).ok()?;
+    let namespaces = prefixes.into_iter().zip(uris.iter().map(|uri| alternatives::uris(uri))).collect();
+    Some(Condition { query, language: Language::XPath, namespaces, ignore_namespaces: false })
 }

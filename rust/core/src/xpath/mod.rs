@@ -16,3 +16,4 @@ pub mod parser;
 pub mod semantics;
 mod suggestions;
 pub mod symbols;
+pub mod weaken;

@@ -1,0 +1,231 @@
+"""What a site announces is XPath 1.0, with a sharper filter beside it; both follow from the subscription."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pyarrow as pa
+import pytest
+from lxml import etree
+
+from sardonyx import Broker, BrokerSettings, Document, Subscription
+from sardonyx.routing import Interests, Network, Router, Sites
+from sardonyx.routing.interests import conditions, filters_of
+from sardonyx.routing.kafka.announcements import Announcement, Announcements, OwnInterests
+from sardonyx.routing.records import Received, arrivals
+from sardonyx.subscriptions import tabular
+from tests.property.profiles import SEED
+from tests.support import modern
+
+WORDS = ("Python", "python", "PYTHON in", "İs", "is", "ſK", "sk", "\u212a", "Straße", "STRASSE", "ΟΔΟΣ", "οδος", "café")
+WORDS += ("cafe\u0301", "ﬁn", "fin", "Ｐython", "new york", "New-York", "Мир", "")
+NUMBERS = ("5", "5.0", " 7 ", "1e1", "+6", "-INF", "INF", "NaN", "4.99999999999999999999", "5.00000000000000000001")
+DATES = ("2020-05-01T11:30:00Z", "2020-04-01T00:00:00+02:00")
+OPERATORS = ("=", "!=", "<", "<=", ">", ">=")
+
+
+class Generator:
+    """Filters and documents over the names `a`, `b` and `@c`."""
+
+    def __init__(self, seed: int) -> None:
+        self.random = random.Random(seed)
+        self.of = self.random.choice
+
+    def document(self) -> str:
+        def value() -> str:
+            return self.of(self.of((WORDS, WORDS, NUMBERS, NUMBERS, DATES)))
+
+        def element(depth: int) -> str:
+            name, attribute = self.of("ab"), self.of(("", f' c="{value()}"'))
+            inside = children(depth - 1) if depth and self.random.random() < 0.3 else value()
+            return f"<{name}{attribute}>{inside}</{name}>"
+
+        def children(depth: int) -> str:
+            return "".join(element(depth) for _ in range(self.of((0, 1, 2, 2, 3))))
+
+        return f"<r>{children(2)}</r>"
+
+    def nodes(self, depth: int, is_modern: bool) -> str:
+        if depth and self.random.random() < 0.35:
+            form = self.of(("a[{}]", "*[{}]", "*[{}][1]", "*[2][{}]", "(a | b)[{}]", "a[{}]/@c", "(.//b[{}])[last()]"))
+            return form.format(self.condition(depth - 1, is_modern))
+        return self.of(("a", "b", "@c", ".", "a/@c", "*", "a[1]", "/r/b", "(a | @c)"))
+
+    def condition(self, depth: int, is_modern: bool) -> str:
+        forms = [
+            "{search}({case}({n}), '{w}')", "{search}({n}, '{w}')", "{case}({n}) {equality} '{w}'", "{n} = '{w}'",
+            "{search}(normalize-space({case}({n})), '{w}')", "matches({n}, '{p}', '{flags}')", "exists({n})", "{n}",
+            "sx:contains-words({n}, '{w}')", "replace({n}, 'y', 'i') = '{w}'", "{n} {op} {k}", "count({n}) {op} 1",
+        ]  # fmt: skip
+        if is_modern:
+            forms += [
+                "{n} eq '{w}'", "{n} = ('{w}', 'is')", "{case}({n}) = ('{w}', 'is')", "{n} {op} ({k}, 7)", "empty({n})",
+                "xs:{type}({n}) {op} {k}", "{k} {op} number({n})", "{n} + 1 {op} {k}", "{n} {op} {m}", "{n} ne '{w}'",
+                "tokenize({n}) = '{w}'", "{n} castable as xs:decimal", "{n}/lower-case(.) = '{w}'", "{n} except {m}",
+                "xs:dateTime({n}) {op} current-dateTime() - xs:dayTimeDuration('PT1H')", "exists({n} ! @c)",
+                "{quantifier} $x in {n} satisfies {search}({case}($x), '{w}')", "for $x in {n} return $x/@c",
+                "{quantifier} $x in {n} satisfies ($x = '{w}' or b)", "let $x := {n} return *[. = $x] or $x {op} {k}",
+            ]  # fmt: skip
+        if depth:
+            nested = ["not({x})", "not({x})", "({x}) and ({y})", "({x}) or ({y})", "({x}) and not({y})"]
+            nested += ["if ({x}) then ({y}) else {n}", "let $y := ({x}) return not($y)"] if is_modern else []
+            forms = self.of((forms, nested))
+        form, of = self.of(forms), self.of
+        inner = {name: self.condition(depth - 1, is_modern) for name in "xy" if f"{{{name}}}" in form}
+        inner |= {name: self.nodes(depth, is_modern) for name in "nm" if f"{{{name}}}" in form}
+        word = of(WORDS)
+        return form.format(
+            **inner,
+            w=of((word, word.lower(), word.lower(), word.upper(), word.lower()[1:3])),
+            p=of(("pyth?on", "^is$", "sk|new\\s+york", "stra(ss|ß)e", "\\d+", "a*", "οδος", "ми.")),
+            k=of(("5", "5.0", "6", "10", "-1")),
+            op=of(OPERATORS),
+            equality=of(OPERATORS[:2]),
+            flags=of(("", "i")),
+            type=of(("decimal", "double", "integer", "float")),
+            search=of(("contains", "starts-with", "ends-with")),
+            case=of(("lower-case", "upper-case")),
+            quantifier=of(("some", "every")),
+        )
+
+    def subscription(self, name: str) -> Subscription:
+        language = self.of(("xpath", "xpath3", "xpath3", "xquery"))
+        condition, path = self.condition(self.of((0, 1, 2, 3)), language != "xpath"), self.of(("/r", "/r", "//a"))
+        if language == "xquery":
+            form = self.of(("for $i in {}[{}] return $i", "for $i in {} where $i/({}) return $i"))
+        else:
+            form = self.of(("{}[{}]", "{}[{}]", "not({}[{}])"))
+        return Subscription(name, form.format(path, condition), language)
+
+
+def announced(*subscriptions: Subscription) -> pa.Table:
+    return conditions(tabular.from_records((one, None) for one in subscriptions).table)
+
+
+def naive(*tables: pa.Table | list[Subscription]) -> Broker:
+    broker = Broker(BrokerSettings(matcher="naive"))
+    for table in tables:
+        assert not broker.register_many(table).refused
+    return broker
+
+
+def check_necessity(seed: int) -> None:
+    generator = Generator(seed)
+    subscriptions = [generator.subscription(str(number)) for number in range(1200)]
+    # XQuery refuses some comparisons of constants.
+    refused = {letter.subscription_id for letter in Broker().register_many(subscriptions).refused}
+    assert len(refused) < 12
+    subscriptions = [one for one in subscriptions if one.subscription_id not in refused]
+    documents = [generator.document() for _ in range(60)]
+    queries = announced(*subscriptions)
+    plain, sharper = filters_of(queries)
+    assert "current-" not in "".join(plain["query"].to_pylist() + sharper["query"].to_pylist())
+    assert set(plain["language"].to_pylist()) <= {None, "xpath"}
+    for query in plain["query"].to_pylist():
+        assert "sx:" not in query
+        assert not any(f"{name}(" in query for name in ("-case", "ends-with", "exists", "matches", "replace"))
+        etree.XPath(query)
+    report = naive(subscriptions).match_batch(documents, arrival=modern.NOON)
+    wanted = [set(names) for names in report.ids()]
+    for error in report.errors.to_pylist():
+        wanted[error["document"]].add(error["subscription_id"])
+    by_id, taken = {one.subscription_id: one for one in subscriptions}, []
+    for broker in (naive(plain), naive(plain, sharper)):
+        found = broker.match_batch(documents).ids()
+        for document, needed, names in zip(documents, wanted, found, strict=True):
+            for name in needed.difference(names):
+                pytest.fail(f"{by_id[name]} is announced as {broker[name].query}, which misses {document}")
+        taken.append(sum(map(len, found)))
+    assert sum(map(len, wanted)) <= taken[1] < taken[0] < 0.75 * len(subscriptions) * len(documents)
+
+
+def test_whatever_satisfies_a_subscription_satisfies_both_announced_filters() -> None:
+    check_necessity(SEED)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(1, 40))
+def test_the_same_for_many_more(seed: int) -> None:
+    check_necessity(SEED + seed)
+
+
+@pytest.mark.parametrize(
+    ("language", "query", "unwanted"),
+    [
+        ("xquery", "for $i in //i where contains(lower-case($i/t), 'python') return $i", "<t>Perl</t>"),
+        ("xpath", "//i[sx:contains-words(t, 'new york')]", "<t>New Delhi</t>"),
+        ("xpath", "//i[matches(t, 'harbou?r', 'i')]", "<t>Port</t>"),
+        ("xpath", "//i[contains(lower-case(t), 'мир')]", "<t>ВОЙНА</t>"),
+        ("xpath", "//i[t and not(contains(lower-case(t), 'perl'))]", "<t>PERL</t>"),
+        ("xpath3", "//i[t = ('a', 'b') and xs:date(d) > current-date()]", "<t>c</t><d/>"),
+        ("xpath3", "//i[t = ('a', 'b') and xs:date(d) > current-date()]", "<t>a</t>"),
+        ("xpath3", "//i[xs:decimal(p) > 5.5]", "<p>5</p>"),
+        ("xquery", "for $i in //i where xs:decimal($i/p) > 5 return $i", "<p>4</p>"),
+        ("xpath3", "not(//i[t eq 'c'])", "<t>c</t>"),
+        ("xpath3", "not(//i[p < 6])", "<p>5</p>"),
+        ("xpath3", "every $p in //p satisfies $p >= 1", "<p>0</p>"),
+    ],
+)
+def test_conditions_remain_in_xpath_1(language: str, query: str, unwanted: str) -> None:
+    plain = filters_of(announced(Subscription("s", query, language)))[0]
+    assert naive(plain).match(f"<i>{unwanted}</i>") == []
+
+
+def test_prefixes_streams_and_ignored_namespaces_remain() -> None:
+    given = [
+        Subscription("bound", "/p:m[ends-with(p:t, 'x')]", "xpath3", {"p": ["urn:a", "urn:b"]}, "s"),
+        Subscription("ignoring", "/m[lower-case(@t) = 'x']", ignore_namespaces=True),
+    ]
+    payload = "<m xmlns='urn:b' xmlns:q='urn:q' q:t='X'><t>ax</t></m>"
+    plain, sharper = filters_of(announced(*given))
+    for broker in (naive(given), naive(plain), naive(sharper)):
+        assert broker.match_batch([payload] * 2, streams=["s", None]).ids() == [["bound", "ignoring"], ["ignoring"]]
+
+
+def test_an_earlier_release_relays_the_sharper_filter_and_reads_the_other() -> None:
+    own, here = OwnInterests("oslo"), Announcements()
+    own.change(pa.table({"subscription_id": ["1"], "query": ["/m[ends-with(t, 'x')]"]}))
+    records = own.records(Announcement(1, own.digests))
+    # Sites pass parts on as they are, and read of them the columns that they know.
+    earlier = pa.Table.from_pylist(json.loads(records[0][1] or ""), tabular.SCHEMA)
+    documents = [Document(text, f"<m><t>{text}</t></m>") for text in ("ax", "xa", "a")]
+    assert naive(earlier).match_batch(documents).ids() == [["1"], ["1"], []]
+    for record in records:
+        here.take(*record)
+    router = Router("paris", Sites([("paris", "oslo")]), Broker())
+    router.learn(here.news("oslo", 0))
+    assert router.interested(documents) == [{"oslo"}, set(), set()]
+    queries = here.queries("oslo")
+    later = pa.array([json.dumps({"query": "/m[future(t)]"})])
+    router.learn(Interests("oslo", 2, queries.set_column(queries.column_names.index("sharper"), "sharper", later)))
+    assert router.interested(documents) == [{"oslo"}, {"oslo"}, set()]
+
+
+@pytest.mark.parametrize("most_queries", [None, 5])
+def test_a_network_notifies_as_one_broker(most_queries: int | None) -> None:
+    generator, single = Generator(SEED), Broker()
+    network = Network([("a", "b"), ("b", "c"), ("c", "d")], most_queries=most_queries)
+    given = [*modern.FILTERS, modern.NOW, *(generator.subscription(str(number)) for number in range(20))]
+    refused = {letter.subscription_id for letter in single.register_many(given).refused}
+    for number, subscription in enumerate(one for one in given if one.subscription_id not in refused):
+        network.register("dcb"[number % 3], subscription)
+    more = (replace(modern.DOCUMENTS[0], document_id=f"g{at}", payload=generator.document()) for at in range(40))
+    documents = [*modern.DOCUMENTS, *more]
+    delivery = network.publish("a", *documents)
+    found = Counter(one for heard in delivery.notifications.values() for one in heard)
+    assert found == Counter(single.publish_many(documents))
+
+
+def test_the_arrival_is_the_first_record_s_time_and_travels_in_a_header() -> None:
+    sent_us, happened = 1_588_334_400_000_000, [("timestamp", b"2001-01-01T00:00:00Z")]
+    (first,), _ = arrivals([Received(b"1", b"<m/>", happened, 0, 0, sent_us)], "a", {})
+    (link,) = Router("a", Sites([("a", "b")]), Broker()).route([first])
+    relayed = [header for header in link.headers if header[0] != "arrival-time"]
+    records = [Received(*link[1:3], headers, 0, 0, sent_us + 3_600_000_000, "a") for headers in (link.headers, relayed)]
+    found = [one.document.arrival for one in (first, *arrivals(records, "b", {})[0])]
+    assert found == [modern.NOON, modern.NOON, modern.NOON + modern.HOUR]
+    _, (letter,) = arrivals([Received(b"1", b"<m/>", [("arrival-time", b"noon")], 0, 0, sent_us)], "a", {})
+    assert b"its header arrival-time is 'noon'" in letter.value
