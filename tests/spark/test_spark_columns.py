@@ -72,7 +72,7 @@ def test_a_column_more_and_all_others_as_they_were(orders, payload):
 
 def test_modern_filters_and_the_current_time(spark):
     rows = [(each.document_id, each.payload, each.arrival) for each in modern.DOCUMENTS]
-    frame = spark.createDataFrame(rows, "id string, payload string, at timestamp").repartition(2)
+    frame = spark.createDataFrame(rows, "id string, payload string, at timestamp").coalesce(1)
     matches, now = matcher(modern.FILTERS), matcher([modern.NOW])
     matches.register("modern")
     found = frame.select(

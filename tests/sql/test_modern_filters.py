@@ -5,10 +5,13 @@ from __future__ import annotations
 import pytest
 from click.testing import CliRunner
 
+from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.cli import main
 from sardonyx.relational import undecidable_in_database
 from sardonyx.store import Store
-from tests.sql.conftest import Alone, Open
+from tests.property.profiles import SEED
+from tests.sql.conftest import ALONE, Alone, Open
+from tests.support.generators.modern import Generator
 from tests.support.modern import DOCUMENTS, EXPECTED, FILTERS, HOUR, NOON, SENT
 
 
@@ -19,6 +22,20 @@ def test_engines_with_the_core(engine: str, opened: Open) -> None:
     assert matcher.match_batch(["<m", *DOCUMENTS]).ids() == [[], *EXPECTED]
     assert matcher.match_batch([SENT, SENT], arrival=[NOON + HOUR, NOON]).ids() == [[], ["fresh"]]
     assert not matcher.refused
+
+
+@pytest.mark.parametrize("engine", ["sqlite", "duckdb", ALONE])
+def test_random_subscriptions(engine: str, opened: Open) -> None:
+    (store, matcher), generator, oracle = opened(), Generator(SEED), Broker(BrokerSettings(matcher="naive"))
+    given = [generator.subscription(str(number)) for number in range(600)]
+    # libxml2 reads more texts as numbers than XPath 1.0 does.
+    given = [one for one in given if engine != ALONE or one.language == "xpath3"]
+    assert store.register_many(given).registered == oracle.register_many(given).registered
+    documents = [Document(str(number), generator.document(), arrival=NOON) for number in range(30)]
+    found = matcher.match_batch(documents).ids()
+    refused = {letter.subscription_id for letter in undecidable_in_database(store)}
+    assert any(found)
+    assert found == [[name for name in names if name not in refused] for names in oracle.match_batch(documents).ids()]
 
 
 def test_postgresql_alone_notifies_rightly_or_refuses(postgresql_store: Store, database: str) -> None:
