@@ -3,11 +3,12 @@
 import contextlib
 import json
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 
-from sardonyx import errors
+from sardonyx import Broker, Document, errors
 from tests.support.cases import xquery_cases
 from tests.support.cases.corpus_cases import payload
 from tests.support.cases.xquery_cases import STATIC, Case
@@ -19,7 +20,7 @@ from tests.support.shared_data import needs_cases
 
 CASES = xquery_cases.load()
 CASE_COUNT = 71
-RESULT_COUNT = 622
+RESULT_COUNT = 624
 
 # Shared cases with XQuery in them, and how many queries; the last two are not for one document without a clock.
 SHARED_QUERIES = {
@@ -140,14 +141,28 @@ def test_shared_case(case: dict[str, Any], evaluate: Any) -> None:
 
 
 @needs_cases
-def test_shared_refusals() -> None:
-    """What needs a clock or other functions is refused with a reason, not answered wrongly."""
-    for case in _shared():
-        if case["id"] in OTHER_FUNCTIONS:
-            for entry in case["subscriptions"]:
-                if entry["lang"] == "xquery":
-                    with pytest.raises(errors.SubscriptionError):
-                        engine.evaluate(entry["text"], b"<r/>", entry["namespaces"])
+def test_shared_refusal() -> None:
+    """What needs other functions is refused with a reason, not answered wrongly."""
+    (case,) = (case for case in _shared() if case["id"] == "ns-qname-in-content")
+    (entry,) = (entry for entry in case["subscriptions"] if entry["lang"] == "xquery")
+    with pytest.raises(errors.UnsupportedError):
+        engine.evaluate(entry["text"], b"<r/>", entry["namespaces"])
+
+
+@needs_cases
+def test_shared_clock() -> None:
+    """The current time is the arrival of each document, not the time of registration."""
+    (case,) = (case for case in _shared() if case["id"] == "sub-now-evaluated-late")
+    broker = Broker()
+    broker.register("due", case["subscriptions"][0]["text"], language="xquery")
+    for hour, expected in ((12, "false"), (13, "true")):
+        document = Document("d", case["documents"][0], arrival=datetime(2030, 1, 1, hour, tzinfo=UTC))
+        assert broker.transform(document) == {"due": expected}
+
+
+def test_a_double_that_no_integer_holds() -> None:
+    """Saxon has integers of any size, so this is not in the corpus."""
+    assert engine.evaluate("xs:integer(99e100)", b"<r/>").error == "FOCA0003"
 
 
 OTHER_FEATURES = (
@@ -160,18 +175,19 @@ OTHER_FEATURES = (
     "<a><b/></a>/b",
     "let $a := <a><b/></a> return $a/b",
     "for $x as xs:integer in 1 return $x",
-    "1 instance of xs:integer",
-    "'1' cast as xs:integer",
+    "1 instance of element(a)",
+    "'1' cast as xs:int",
     "typeswitch (1) case xs:integer return 1 default return 2",
     "validate { /r }",
     "element { name(/*) } { 1 }",
     "//a/namespace::*",
     "for $a in //a group by $k := $a/@k return $k",
-    "//a ! name(.)",
-    "'a' || 'b'",
-    "current-dateTime()",
-    "matches('a', 'b')",
-    "xs:date('2000-01-01')",
+    "//a ! node-name(.)",
+    "'a' => (upper-case#1)()",
+    "format-dateTime(current-dateTime(), '[Y]')",
+    "contains('a', 'b', 'urn:c')",
+    "xs:gYear('2000')",
+    "math:pi()",
     "for $a in //a order by $a collation 'urn:c' return $a",
 )
 
@@ -200,6 +216,13 @@ NESTED = (
     "//a[" * DEEP + "1" + "]" * DEEP,
     "//a" + "[1]" * DEEP,
     "/a" * DEEP,
+    "/a" + "/(.|.)" * DEEP,
+    "1" + "!." * DEEP,
+    "1" + "||1" * DEEP,
+    "1" + "=>abs()" * DEEP,
+    "1 instance of " + "(" * DEEP + "item()" + ")" * DEEP,
+    "some " + ", ".join(["$a in /a"] * 990) + " satisfies $a",
+    "a/(.)[1]/(.)[1]/a[" * 95 + "1" + "]" * 95,
     "a/(" * DEEP + "b" + ")" * DEEP,
     "-" * DEEP + "1",
     "1" + "+1" * DEEP,

@@ -656,6 +656,8 @@
     <o>{text {"a"}, text {"b"}}</o>: <o>ab</o>
     <o>{text {""}, 1}</o>: <o>1</o>
     count(text {()}): "0"
+    count(text {""}): "1"
+    let $t := text {""} return <o>{$t}{$t instance of text()}</o>: <o>true</o>
     element a {element b {element c {1 + 1}}}: <a><b><c>2</c></b></a>
 
 - name: xq-copies-of-everything

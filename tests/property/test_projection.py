@@ -12,6 +12,7 @@ from sardonyx import Broker, _core
 from sardonyx.subscriptions import tabular
 from tests.property.profiles import PROFILE, SEED
 from tests.support.drivers import engine
+from tests.support.generators import xquery_populations
 from tests.support.generators.mixed import Mixed
 from tests.support.generators.pick import RandomPick
 from tests.support.generators.xquery_groups import groups
@@ -65,3 +66,13 @@ def test_parts_are_enough() -> None:
         number += 1
     assert told["part"] < told["bytes"] * 0.8, told
     assert told["everything"] < told["pairs"] / 10, told
+
+
+def test_items_that_stay_away_are_not_missed() -> None:
+    """Conditions that compare with constants in every way, and often fail."""
+    told: Counter[str] = Counter()
+    pick = RandomPick(SEED)
+    payloads = [xquery_populations.document(pick) for _ in range(5)]
+    for _ in range(200):
+        compare([xquery_populations.Overlapping(pick).query()], payloads, None, told)
+    assert told["errors"] > 50, told

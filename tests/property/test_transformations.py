@@ -26,8 +26,8 @@ PAIRS = 5_000
 QUERIES = 32  # per group and kind
 POPULATION = 25
 EMPTY = re.compile(r"\s*(?:<[^<>]*/>)?\s*")
-FUNCTIONS = re.compile(r'^\s+\w+ = "([^"]+)", [0-9]+ ?\.\.=', re.MULTILINE)
-AST = Path(__file__).parents[2] / "rust" / "core" / "src" / "xquery" / "ast.rs"
+FUNCTIONS = re.compile(r'^\s+\w+ = "([^":]+)", [0-9]+ ?\.\.=', re.MULTILINE)
+LIBRARY = Path(__file__).parents[2] / "rust" / "core" / "src" / "library" / "function.rs"
 
 # What is wrong with the news of the YFilter suite: no element or attribute is missing or in the wrong place.
 VALUES = {"DTD_ATTRIBUTE_VALUE", "DTD_ATTRIBUTE_DEFAULT", "DTD_ID_REDEFINED", "DTD_UNKNOWN_ENTITY"}
@@ -41,6 +41,8 @@ FORMS = (
     "ancestor-or-self::", "following::", "following-sibling::", "preceding::", "preceding-sibling::", "attribute::",
     "node()", "text()", "comment()", "processing-instruction()", "processing-instruction(go)", "element()", "*:",
     "p:*", "$doc", 'doc("', "element e {", "attribute c {", "text {", "<!--", "<?go", "xmlns:z=", "(: ",
+    " ! ", " || ", " => ", " cast as ", " castable as ", " instance of ", " treat as ", "Q{", "xs:boolean(",
+    "xs:decimal(", "xs:double(", "xs:integer(", "xs:string(",
 )  # fmt: skip
 
 
@@ -95,11 +97,11 @@ def test_documents_are_valid() -> None:
 
 
 def test_material_is_complete() -> None:
-    """The generators write every function of the language and every other form, so none goes untested."""
+    """The generators write every standard function of the language and every other form, so none goes untested."""
     kinds = [group for group in groups(0, 2) if group.name != "nitf"]
     written = "\n".join(group.wide(at * 1_000 + number).text for at, group in enumerate(kinds) for number in range(200))
-    functions = FUNCTIONS.findall(AST.read_text(encoding="utf-8"))
-    assert len(functions) > 50
+    functions = FUNCTIONS.findall(LIBRARY.read_text(encoding="utf-8"))
+    assert len(functions) > 90
     calls = [f"{name}(" for name in functions]
     assert [form for form in (*calls, *FORMS) if form not in written] == []
     assert re.search(r"[(, ]-(?:count|number|string-length|sum)\(", written), "unary minus"

@@ -1,12 +1,19 @@
-//! The XQuery parser: trees, refusals, limits, the QT3 applications.
+//! The parser of XQuery and `xpath3`: trees, cells, refusals, warnings, limits, the QT3 applications.
 #![allow(clippy::print_stdout)] // what the applications were refused for belongs in the test's output
 
 mod xpath_common;
 
 use proptest::prelude::*;
+use sardonyx_core::transform::segment::{Compiling, Registration, Segment};
+use sardonyx_core::transform::warning;
+use sardonyx_core::xpath;
+use sardonyx_core::xpath::ast::QueryBuilder;
+use sardonyx_core::xpath::error::{XPathError, XPathErrorKind};
 use sardonyx_core::xpath::parser::QueryLimits;
+use sardonyx_core::xpath::symbols::{SymbolTable, Symbols};
 use sardonyx_core::xquery::ast::{Clause, Expr, Literal, Module, NodeTest, Part, Step};
 use sardonyx_core::xquery::error::{XQueryError, XQueryErrorKind as Kind};
+use sardonyx_core::xquery::filter;
 use sardonyx_core::xquery::parser::{StaticContext, parse};
 use std::collections::BTreeMap;
 use std::thread;
@@ -61,6 +68,9 @@ fn different_meanings_are_different_trees() {
         ("+a", "a"),
         ("1 - 2 - 3", "1 - (2 - 3)"),
         ("-a | b", "-(a | b)"),
+        ("-a ! b", "(-a) ! b"),
+        ("-a => abs()", "-abs(a)"),
+        ("a || b = c", "a || (b = c)"),
         ("a or b and c", "(a or b) and c"),
         ("<p:a/>", "declare namespace q = 'urn:p'; <q:a/>"),
         ("<a> {1}</a>", "<a>&#32;{1}</a>"),
@@ -180,14 +190,22 @@ fn refusals_say_what_and_where() {
         ("doc('a') | doc('b')", Unsupported, 1, 12, "two documents in one query"),
         ("doc($doc)", Unsupported, 1, 1, "doc()"),
         ("collection()", Unsupported, 1, 1, "collection"),
-        ("xs:date('2000-01-01')", Unsupported, 1, 1, "date"),
+        ("xs:gYear('2000')", Unsupported, 1, 1, "xs:gYear"),
+        ("matches(a, '(')", Syntax, 1, 12, "FORX0002"),
+        ("matches(a, b, 'z')", Syntax, 1, 15, "FORX0001"),
+        ("a => tokenize('b*')", Syntax, 1, 15, "FORX0003"),
+        ("replace(a, 'b', '$')", Syntax, 1, 17, "FORX0004"),
+        ("compare(a, b, 'urn:c')", Unsupported, 1, 15, "collations"),
         ("for $x as item() in 1 return 1", Unsupported, 1, 8, "types"),
         ("for $x in 1 order by $x collation 'c' return 1", Unsupported, 1, 25, "collation"),
         ("typeswitch (1) default return 1", Unsupported, 1, 1, "typeswitch"),
-        ("1 instance of item()", Unsupported, 1, 3, "instance of"),
-        ("1 treat as item()", Unsupported, 1, 3, "treat as"),
-        ("1 castable as xs:int", Unsupported, 1, 3, "castable as"),
-        ("1 cast as xs:int", Unsupported, 1, 3, "cast as"),
+        ("1 instance of element(a)", Unsupported, 1, 15, "element() with a name"),
+        ("1 treat as map(*)", Unsupported, 1, 12, "map()"),
+        ("1 castable as xs:int", Unsupported, 1, 15, "xs:int"),
+        ("1 cast as p:t", Type, 1, 11, "p:t"),
+        ("1 cast as xs:nothing", Type, 1, 11, "xs:nothing"),
+        ("xs:nothing(1)", UnknownFunction, 1, 1, "xs:nothing"),
+        ("Q{urn:p", Syntax, 1, 1, "Q{"),
         ("validate { a }", Unsupported, 1, 1, "validate"),
         ("validate strict { a }", Unsupported, 1, 1, "validate"),
         ("(# p:q #) { 1 }", Unsupported, 1, 1, "extension"),
@@ -201,9 +219,7 @@ fn refusals_say_what_and_where() {
         ("for $x allowing empty in 1 return 1", Unsupported, 1, 8, "allowing empty"),
         ("try { 1 } catch * { 2 }", Unsupported, 1, 1, "try"),
         ("switch (1) default return 2", Unsupported, 1, 1, "switch"),
-        ("a || b", Unsupported, 1, 3, "||"),
-        ("a ! b", Unsupported, 1, 3, "map"),
-        ("a => b()", Unsupported, 1, 3, "arrow"),
+        ("a => $doc()", Unsupported, 1, 6, "function items"),
         ("function($x) { 1 }", Unsupported, 1, 1, "inline functions"),
         ("$doc(1)", Unsupported, 1, 5, "function items"),
         ("map { }", Unsupported, 1, 1, "map"),
@@ -232,6 +248,9 @@ fn nothing_leads_into_constructed_nodes() {
         ("text { 1 } << a", 0),
         ("name(<a/>)", 0),
         ("a/<b/>/c", 2),
+        ("<a/> ! b", 7),
+        ("(<a/> ! .)/b", 0),
+        ("insert-before(a, 1, <a/>)/b", 0),
         ("(element a { 1 })/b", 0),
     ] {
         let error = refusal(text);
@@ -306,6 +325,7 @@ fn what_is_allowed_fits_a_small_stack() {
         ("for $x in ", " return 1"),
         ("(", "+1)"),
         ("(", ")[1]"),
+        ("(", " ! . => abs() cast as xs:string || 1)"),
     ] {
         let deepest = (1..250).filter(|k| on_a_small_stack(open.repeat(*k) + "1" + &close.repeat(*k)).is_ok()).max();
         assert!(deepest >= Some(20), "{open}: {deepest:?}");
@@ -332,6 +352,7 @@ const SEEDS: &[&str] = &[
      empty greatest, $i return <b y=\"{$b/@y}{{\">{ $b/t, 'it''s' }&#65;<![CDATA[<]]></b> }</r>",
     "declare namespace q = 'u'; (: c (: d :) :) some $x in q:a, $y in //q:* satisfies $x/@k << $y or not($x is $y)",
     "if (count(a) idiv 2 >= 1) then element q { -1 to +3 } else (a | *:b except c/..)[last()]/text()",
+    "for $a in Q{u}b ! . return $a => replace('a', 'b') || xs:date(c) cast as xs:string? instance of item()+",
 ];
 
 proptest! {
@@ -339,6 +360,7 @@ proptest! {
     fn soup_never_panics(text in "[a-z$/<>{}()\\[\\]'\"&;:*@=|!,.#? \\r\\n0-9éü-]{0,60}", any in any::<String>()) {
         let _ = parse(&text, &context());
         let _ = parse(&any, &context());
+        let _ = lowered(&text, false);
     }
 
     #[test]
@@ -351,7 +373,9 @@ proptest! {
             let end = (at + count).min(chars.len());
             chars.splice(at..end, put.chars());
         }
-        let _ = parse(&chars.into_iter().collect::<String>(), &context());
+        let text: String = chars.into_iter().collect();
+        let _ = parse(&text, &context());
+        let _ = lowered(&text, true);
     }
 }
 
@@ -389,4 +413,108 @@ fn applications_of_qt3_parse_or_name_what_is_missing() {
     }
     println!("{accepted} parse; refused: {refused:#?}");
     assert!(accepted >= 40, "{accepted}");
+}
+
+#[test]
+fn misleading_queries_get_a_warning() {
+    for (text, said) in [
+        ("//l[not(@c = doc('codes.xml')//code)]", Some("doc(\"codes.xml\") is the published document")),
+        ("doc('codes.xml')//code[. = $doc/c]", Some("codes.xml")),
+        ("for $c in doc('u')//c where $c = name() return $c", Some("doc(\"u\")")),
+        ("doc('bib.xml')//book[year = /bib/year][name() = 'book']", None),
+        ("exists(/b)", Some("also notified when it is false")),
+        ("for $i in //item return $i/price > 5", Some("boolean")),
+        ("//item/contains(., 'x')", Some("boolean")),
+        ("for $i in //item where $i/price > 5 return true()", None),
+        ("if (exists(/b)) then <found/> else ()", None),
+        ("<n>{exists(/b)}</n>", None),
+    ] {
+        let found = warning(&parsed(text));
+        assert_eq!(found.is_some(), said.is_some(), "{text}: {found:?}");
+        assert!(found.iter().zip(said).all(|(found, said)| found.contains(said)), "{text}: {found:?}");
+    }
+    let registration = |id: &str, query: &str| Registration {
+        id: id.into(),
+        query: query.into(),
+        namespaces: [].into(),
+        stream: None,
+        notify_empty: false,
+        module: parsed(query),
+    };
+    let given = [("a", "exists(/b)"), ("b", "exists(/b)"), ("a", "/b")].map(|(id, query)| registration(id, query));
+    let segment = Segment::new(Compiling::default(), given);
+    assert_eq!((segment.warning_of(0), segment.warning_of(1).is_some()), (None, true));
+}
+
+#[test]
+fn a_reserved_default_namespace_is_refused_unless_the_query_was_stored() {
+    let text = "declare default element namespace 'http://www.w3.org/2000/xmlns/'; <a/>";
+    assert_eq!(refusal(text).kind, Kind::Syntax);
+    assert!(parse(text, &StaticContext { namespaces: &[], limits: QueryLimits::STORED }).is_ok());
+}
+
+/// The cells, constants and name tests of an `xpath3` filter, as text.
+fn lowered(text: &str, ignore_namespaces: bool) -> Result<String, XPathError> {
+    let context = xpath::parser::StaticContext { namespaces: NAMESPACES, ignore_namespaces, ..Default::default() };
+    let (mut symbols, mut builder) = (Symbols::default(), QueryBuilder::default());
+    filter::parse(text, &context, &mut symbols, &mut builder)?;
+    let tests: Vec<_> = (0..symbols.len() as u32).map(|symbol| symbols.resolve(symbol)).collect();
+    Ok(format!("{builder:?} {tests:?}"))
+}
+
+#[test]
+fn spellings_of_a_filter_have_equal_cells() {
+    for (ignore_namespaces, a, b) in [
+        (false, "//a[b]/./c", "/descendant::a[b]/c"),
+        (false, "/p:a/@p:*", "/Q{urn:p}a/@Q{ urn:p }*"),
+        (false, "a => substring(2) || 'x'", "fn:concat(substring(a, 2), 'x')"),
+        (false, "xs:date(a)", "a cast as Q{http://www.w3.org/2001/XMLSchema}date?"),
+        (false, "a[name() = 'b']", "element(a)[name(.) = 'b']"),
+        (false, "contains(a, b, 'http://www.w3.org/2005/xpath-functions/collation/codepoint')", "contains(a, b)"),
+        (false, "/<a", "(/) < a"),
+        (true, "/q:a/Q{u}b/@c/q:*/element(q:d)", "/*:a/*:b/@*:c/*/*:d"),
+    ] {
+        assert_eq!(lowered(a, ignore_namespaces).unwrap(), lowered(b, false).unwrap(), "{a}");
+    }
+    for (a, b) in [("//a[1]", "/descendant::a[1]"), ("//a[$n]", "/descendant::a[$n]"), ("'&amp;'", "'&'")] {
+        let bound = |text| lowered(&format!("let $n := 1 return {text}"), false).unwrap();
+        assert_ne!(bound(a), bound(b), "{a}");
+    }
+}
+
+#[test]
+fn refusals_of_filters_say_what_and_where() {
+    use XPathErrorKind::*;
+    for (text, kind, column, said) in [
+        ("declare namespace q = 'u'; q:a", Unsupported, 1, "declare namespace: XQuery, not xpath3"),
+        ("a = <b/>", Unsupported, 5, "constructors"),
+        ("text { 1 }", Unsupported, 1, "text {…}"),
+        ("for $a in b where $a return $a", Unsupported, 13, "where"),
+        ("for $a in b order by $a return $a", Unsupported, 13, "order by"),
+        ("for $a at $i in b return $i", Unsupported, 8, "positional variables"),
+        ("for $a in b let $c := 1 return $c", Unsupported, 13, "let without return"),
+        ("doc('u')/a", Unsupported, 1, "doc(): not in xpath3"),
+        ("format-number(1, '0')", Unsupported, 1, "docs/reference/xpath3.md"),
+        ("map { }", Unsupported, 1, "map"),
+        ("[1]", Unsupported, 1, "arrays"),
+        ("$doc/a", Variable, 1, "$doc"),
+        ("sx:words(a)", UnknownFunction, 1, "sx:words"),
+        ("a[xs:date(b) > xs:date('2024-13-01')]", Type, 16, "2024-13-01"),
+        ("a = '1.5' cast as xs:integer", Type, 5, "FORG0001"),
+    ] {
+        let error = lowered(text, false).unwrap_err();
+        assert_eq!((error.kind, error.column), (kind, column), "{text}: {error}");
+        assert!(error.message.contains(said), "{text}: {error}");
+    }
+}
+
+#[test]
+fn long_chains_of_filters_are_shallow() {
+    for operator in [" or ", " and ", " | ", " || "] {
+        lowered(&vec!["a[b = 1]"; 5_000].join(operator), false).unwrap();
+    }
+    let bindings = format!("for {} return 1", vec!["$a in 1"; 500].join(", "));
+    for text in [bindings, vec!["(a|b)"; 500].join("/"), vec!["a"; 500].join("!")] {
+        assert_eq!(lowered(&text, false).unwrap_err().kind, XPathErrorKind::Limit);
+    }
 }

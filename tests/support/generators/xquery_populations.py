@@ -4,6 +4,7 @@ What two queries have in common a plan does once, so queries that nearly ask the
 other. Documents have texts that are no numbers, so that many queries fail on some of them.
 """
 
+from tests.support.generators import xquery_modern
 from tests.support.generators.pick import Pick
 
 NAMES = ("p", "p", "q", "i")
@@ -101,6 +102,9 @@ class Overlapping:
         pick = self.pick
         if self.conditions and pick.chance(65):
             return pick.of(self.conditions).replace("{}", start)
+        if pick.chance(30):
+            draw = {"L": lambda: self.leaf(start), "S": lambda: pick.of(STRINGS), "C": self.constant}
+            return xquery_modern.filled(pick.of(xquery_modern.TESTS), draw)
         choice = pick.below(30 if depth > 0 else 21)
         if choice < 9:
             left, right = self.leaf(start), self.constant()

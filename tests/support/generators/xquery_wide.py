@@ -4,6 +4,7 @@ Expressions are drawn by the type that they have to have, so that a query mostly
 `daring`: it leaves out what keeps dynamic errors away, and says so (`may_fail`).
 """
 
+from tests.support.generators import xquery_modern
 from tests.support.generators.pick import Pick
 from tests.support.generators.xquery import OPERATORS, Brokering, Path, Query, literal
 from tests.support.generators.xquery_documents import Vocabulary
@@ -283,7 +284,9 @@ class Wide(Brokering):
     def boolean(self, depth: int) -> str:
         """Exactly one boolean."""
         pick = self.pick
-        choice = pick.below(40) if depth > 0 else pick.below(8)
+        choice = pick.below(44) if depth > 0 else pick.below(8)
+        if choice >= 40:
+            return self.modern(xquery_modern.BOOLEANS, depth - 1)
         if choice < 1:
             return pick.of(("true()", "false()"))
         if choice < 8:
@@ -339,7 +342,9 @@ class Wide(Brokering):
     def items(self, depth: int) -> str:
         """Any items, no attributes."""
         pick = self.pick
-        choice = pick.below(34) if depth > 0 else pick.below(8)
+        choice = pick.below(39) if depth > 0 else pick.below(8)
+        if choice >= 34:
+            return self.modern(xquery_modern.ITEMS, depth - 1)
         if choice < 4:
             return self.nodes(depth).text
         if choice < 8:
@@ -363,6 +368,21 @@ class Wide(Brokering):
         if choice < 33:
             return f"({self.strings(depth - 1)})[{pick.of(('1', 'last()', 'position() < 3', literal('') + ' != .'))}]"
         return f"element {pick.of(('e', 'b-1'))} {{ {self.items(depth - 1)} }}"
+
+    def modern(self, forms: tuple[str, ...], depth: int) -> str:
+        """One of some forms of XPath 3.1."""
+        draw = {
+            "B": lambda: self.boolean(depth),
+            "I": lambda: self.integer(depth),
+            "N": lambda: f"({self.nodes(depth).text})",
+            "E": lambda: self.single(depth).text,
+            "S": lambda: self.string(depth),
+            "O": lambda: f"({self.optional(depth)})",
+            "T": lambda: self.strings(depth),
+            "D": lambda: f"xs:dateTime('{self.pick.of(xquery_modern.MOMENTS)}')",
+            "P": lambda: f"xs:duration('{self.pick.of(xquery_modern.DURATIONS)}')",
+        }
+        return xquery_modern.filled(self.pick.of(forms), draw)
 
     def small(self, depth: int) -> str:
         """A small integer, as a bound of a range."""

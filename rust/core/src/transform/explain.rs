@@ -203,6 +203,7 @@ impl Explainer<'_> {
             ConditionKind::Exists(stream)
             | ConditionKind::Compare(stream, ..)
             | ConditionKind::Contains(stream, _)
+            | ConditionKind::LowerCaseContains(stream, _)
             | ConditionKind::StartsWith(stream, _)
             | ConditionKind::Count(stream, ..)
             | ConditionKind::CompareStreams(stream, ..) => ("semi-join", where_path(stream)),
@@ -336,6 +337,7 @@ fn condition_text(operators: &Operators, id: ConditionId) -> String {
         }
         ConditionKind::CompareStreams(a, op, b) => format!("{}{}{}", path(a), compare_sign(*op), path(b)),
         ConditionKind::Contains(stream, text) => format!("contains({}, {text:?})", path(stream)),
+        ConditionKind::LowerCaseContains(stream, text) => format!("contains(lower-case({}), {text:?})", path(stream)),
         ConditionKind::StartsWith(stream, text) => format!("starts-with({}, {text:?})", path(stream)),
         ConditionKind::Count(stream, op, number) => format!("count({}){}{number}", path(stream), compare_sign(*op)),
         ConditionKind::Not(inner) => format!("not({})", condition_text(operators, *inner)),

@@ -3,6 +3,7 @@
 use super::ast::{Expr, Function, Literal, SequenceType, TypeOp};
 use super::error::XQueryErrorKind;
 use super::parser::{Dialect, FN_URI, Parsed, Parser, XS_URI};
+use super::types::is_other_type;
 use crate::library::{AtomicType, CODEPOINT_COLLATION, Failure, ItemType, Occurrence, regex};
 
 /// Functions of XPath 3.1 that are not in the subset.
@@ -141,7 +142,7 @@ impl<'t> Parser<'t> {
             return Ok(known.or(Some(Callee::Function(Function::Concat))));
         }
         let module = uri.strip_prefix(FN_URI).and_then(|rest| rest.strip_prefix('/'));
-        if uri == XS_URI
+        if (uri == XS_URI && is_other_type(local))
             || (uri == FN_URI && OTHER_FUNCTIONS.split(' ').any(|other| other == local))
             || module.is_some_and(|module| OTHER_MODULES.contains(&module))
         {

@@ -75,10 +75,7 @@ impl Parser<'_> {
             self.node()?;
             self.skip();
             let right_start = self.at;
-            let left_reach = std::mem::replace(&mut self.reach, self.depth);
-            let right = self.binary(operator.precedence() + 1)?;
-            self.deepen(1)?;
-            self.reach = self.reach.max(left_reach);
+            let right = self.nested(|parser| parser.binary(operator.precedence() + 1))?;
             if matches!(
                 operator,
                 Operator::Combine(_) | Operator::Compare(Comparison::Same | Comparison::Before | Comparison::After)
@@ -106,7 +103,7 @@ impl Parser<'_> {
         let mut operands = vec![first];
         loop {
             self.node()?;
-            operands.push(self.binary(operator.precedence() + 1)?);
+            operands.push(self.nested(|parser| parser.binary(operator.precedence() + 1))?);
             let before = self.at;
             if self.operator() != Some(operator) {
                 self.at = before;

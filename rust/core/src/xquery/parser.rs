@@ -6,8 +6,8 @@
 use super::ast::{Expr, Module, Name, Slot, Step, TypeOp};
 use super::calls::passes_on;
 use super::error::{XQueryError, XQueryErrorKind};
-use crate::document::XML_URI;
 use crate::document::chars::{find_forbidden, name_run};
+use crate::document::{XML_URI, XMLNS_URI};
 use crate::xpath::alternatives::{in_words, is_several};
 use crate::xpath::parser::QueryLimits;
 use std::borrow::Cow;
@@ -382,7 +382,11 @@ impl<'t> Parser<'t> {
             }
         }
         self.at += 1;
-        Ok(Some(uri.split_ascii_whitespace().collect::<Vec<_>>().join(" ")))
+        let uri = uri.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+        if uri == XMLNS_URI {
+            return Err(self.error_at(XQueryErrorKind::Syntax, format!("no name is in the namespace {uri}"), start));
+        }
+        Ok(Some(uri))
     }
 
     /// `Q{uri}local`, or a name whose prefix is resolved as by [`Self::resolve`].

@@ -14,6 +14,18 @@ const OPERATORS: [(&str, &str, TypeOp); 4] = [
     ("instance", "of", TypeOp::InstanceOf),
 ];
 
+/// Atomic types of XML Schema that are not in the subset.
+const OTHER_TYPES: &str = "\
+    ENTITIES ENTITY ID IDREF IDREFS NCName NMTOKEN NMTOKENS NOTATION Name QName anyURI base64Binary byte dateTimeStamp \
+    error gDay gMonth gMonthDay gYear gYearMonth hexBinary int language long negativeInteger nonNegativeInteger \
+    nonPositiveInteger normalizedString numeric positiveInteger short token unsignedByte unsignedInt unsignedLong \
+    unsignedShort";
+
+/// Whether a local name in the namespace `xs` is that of a type outside the subset.
+pub(super) fn is_other_type(local: &str) -> bool {
+    OTHER_TYPES.split(' ').any(|other| other == local)
+}
+
 impl Parser<'_> {
     /// An operand that began at `start`, with the operators on types that follow it.
     pub(super) fn typed(&mut self, mut operand: Expr, start: usize) -> Parsed<Expr> {
@@ -117,16 +129,15 @@ impl Parser<'_> {
         if self.is_scout {
             return Ok(ItemType::Atomic(AtomicType::String));
         }
-        if *name.uri != *XS_URI {
-            let message = format!("there is no type {}", &self.text[start..self.at]);
-            return Err(self.error_at(XQueryErrorKind::Type, message, start));
-        }
-        match &*name.local {
+        let local = if *name.uri == *XS_URI { &*name.local } else { "" };
+        match local {
             "anyAtomicType" => Ok(ItemType::AnyAtomic),
             "numeric" => Ok(ItemType::Numeric),
-            local => AtomicType::named(local)
-                .map(ItemType::Atomic)
-                .ok_or_else(|| self.unsupported(&format!("the type xs:{local}"), start)),
+            _ if is_other_type(local) => Err(self.unsupported(&format!("the type xs:{local}"), start)),
+            _ => AtomicType::named(local).map(ItemType::Atomic).ok_or_else(|| {
+                let message = format!("there is no atomic type {}", &self.text[start..self.at]);
+                self.error_at(XQueryErrorKind::Type, message, start)
+            }),
         }
     }
 }

@@ -3,12 +3,15 @@
 use super::{Execution, Verdict};
 use crate::document::NodeId;
 use crate::library::compare::satisfies;
+use crate::library::text::lower_case;
+use crate::library::{KEEPING, Text};
 use crate::transform::bits::Bits;
 use crate::transform::error::TransformError;
 use crate::transform::evaluate::Outcome;
 use crate::transform::plan::{ConditionId, ConditionKind, Constant, StreamId};
 use crate::transform::program::Program;
 use crate::xquery::ast::CompareOp;
+use memchr::memmem::Finder;
 use std::ops::Range;
 
 /// Sets of so many bindings are made for what a unit of the evaluator costs.
@@ -250,16 +253,26 @@ impl<'a> Execution<'a> {
                     Ok(())
                 })?;
             }
-            ConditionKind::Contains(stream, part) | ConditionKind::StartsWith(stream, part) => {
-                let is_contains = matches!(kind, ConditionKind::Contains(..));
+            ConditionKind::Contains(stream, part)
+            | ConditionKind::LowerCaseContains(stream, part)
+            | ConditionKind::StartsWith(stream, part) => {
+                let finder = Finder::new(part.as_bytes());
                 self.each(*stream, count, |execution, binding, nodes| {
                     if nodes.len() > 1 {
                         unsure.get_or_insert_with(|| Bits::none(count)).insert(binding);
                         return Ok(());
                     }
-                    let text = nodes.into_iter().next().map_or("", |at| execution.text_at(at));
+                    let text = match (nodes.into_iter().next(), kind) {
+                        (None, _) => Text::Borrowed(""),
+                        (Some(at), ConditionKind::LowerCaseContains(..)) => execution.lower_case_at(at)?,
+                        (Some(at), _) => Text::Borrowed(execution.text_at(at)),
+                    };
                     execution.evaluator.charge(text.len() as u64 / 16)?;
-                    if if is_contains { text.contains(&**part) } else { text.starts_with(&**part) } {
+                    let is_found = match kind {
+                        ConditionKind::StartsWith(..) => text.starts_with(&**part),
+                        _ => finder.find(text.as_bytes()).is_some(),
+                    };
+                    if is_found {
                         holds.insert(binding);
                     }
                     Ok(())
@@ -290,6 +303,16 @@ impl<'a> Execution<'a> {
             each(self, binding, nodes)?;
         }
         Ok(())
+    }
+
+    fn lower_case_at(&mut self, at: u32) -> Outcome<Text<'a>> {
+        let node = self.node_at(at);
+        if let Some(known) = self.lower_cases.get(&node) {
+            return Ok(known.clone());
+        }
+        let text = self.text_at(at);
+        self.evaluator.charge(KEEPING + text.len() as u64 / 2)?;
+        Ok(self.lower_cases.entry(node).or_insert(lower_case(text).into()).clone())
     }
 
     fn text_at(&self, at: u32) -> &'a str {

@@ -47,12 +47,12 @@ impl<'a> Execution<'a> {
                     self.evaluator.checked(compare::general(*op, &value, &Atomic::Double(number.0))).map(|_| ())
                 })
             }
-            ConditionKind::Contains(stream, _) | ConditionKind::StartsWith(stream, _) => {
-                match self.items(*stream, binding)?.len() {
-                    0 | 1 => Ok(()),
-                    count => self.evaluator.checked(Err(several("an argument of a string function", count))),
-                }
-            }
+            ConditionKind::Contains(stream, _)
+            | ConditionKind::LowerCaseContains(stream, _)
+            | ConditionKind::StartsWith(stream, _) => match self.items(*stream, binding)?.len() {
+                0 | 1 => Ok(()),
+                count => self.evaluator.checked(Err(several("an argument of a string function", count))),
+            },
             _ => Ok(()),
         }
     }

@@ -22,7 +22,10 @@ use super::program::Standalone;
 use super::segment::{Plan, Segment, Strategy, SubscriberId};
 use super::walk::Walk;
 use crate::document::{Document, NodeId, Serializer};
+use crate::library::Text;
 use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use std::ops::Range;
 
 /// Bytes that the path cache of one worker may use.
@@ -179,6 +182,8 @@ pub struct Execution<'a> {
     /// The streams of the loops around, outermost first, and the current binding of each.
     chain: Vec<StreamId>,
     positions: Vec<u32>,
+    /// The texts of nodes in lower case, as far as conditions have asked for them.
+    lower_cases: HashMap<NodeId, Text<'a>, FixedState>,
 }
 
 impl<'a> Execution<'a> {
@@ -219,6 +224,7 @@ impl<'a> Execution<'a> {
             is_rough: false,
             chain: Vec::new(),
             positions: Vec::new(),
+            lower_cases: HashMap::default(),
         }
     }
 

@@ -380,17 +380,7 @@ impl Compiler<'_> {
             }
             Expr::Path(_) => self.below(expr).map(|(base, stream)| (base, ConditionKind::Exists(stream))),
             Expr::Call(function @ (Function::Contains | Function::StartsWith), arguments) => {
-                match (self.below(&arguments[0]), &arguments[1]) {
-                    (Some((base, stream)), Expr::Literal(Literal::String(text))) => Some((
-                        base,
-                        if *function == Function::Contains {
-                            ConditionKind::Contains(stream, text.clone())
-                        } else {
-                            ConditionKind::StartsWith(stream, text.clone())
-                        },
-                    )),
-                    _ => None,
-                }
+                self.text_test(*function, &arguments[0], &arguments[1])
             }
             Expr::Compare(Comparison::General(op), a, b) => {
                 self.comparison(*op, a, b).or_else(|| self.comparison(op.mirrored(), b, a))
@@ -413,6 +403,16 @@ impl Compiler<'_> {
             }
             _ => members.push(self.condition(expr, slots)),
         }
+    }
+
+    fn text_test(&mut self, function: Function, text: &Expr, part: &Expr) -> Option<(StreamId, ConditionKind)> {
+        let Expr::Literal(Literal::String(part)) = part else { return None };
+        let (nodes, kind): (_, fn(StreamId, Box<str>) -> ConditionKind) = match (function, text) {
+            (Function::Contains, Expr::Call(Function::LowerCase, text)) => (&text[0], ConditionKind::LowerCaseContains),
+            (Function::Contains, _) => (text, ConditionKind::Contains),
+            _ => (text, ConditionKind::StartsWith),
+        };
+        self.below(nodes).map(|(base, stream)| (base, kind(stream, part.clone())))
     }
 
     fn comparison(&mut self, op: CompareOp, a: &Expr, b: &Expr) -> Option<(StreamId, ConditionKind)> {

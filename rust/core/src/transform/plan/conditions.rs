@@ -52,6 +52,8 @@ pub enum ConditionKind {
     CompareStreams(StreamId, CompareOp, StreamId),
     /// Whether the only node of the stream below, or the empty text, contains a text.
     Contains(StreamId, Box<str>),
+    /// The same of that text in lower case, which is made once for all conditions.
+    LowerCaseContains(StreamId, Box<str>),
     /// Whether the only node of the stream below, or the empty text, starts with a text.
     StartsWith(StreamId, Box<str>),
     /// Whether the number of nodes of the stream below compares so with a number.
@@ -77,6 +79,7 @@ impl Condition {
             ConditionKind::Exists(stream)
             | ConditionKind::Compare(stream, ..)
             | ConditionKind::Contains(stream, _)
+            | ConditionKind::LowerCaseContains(stream, _)
             | ConditionKind::StartsWith(stream, _)
             | ConditionKind::Count(stream, ..) => vec![stream],
             ConditionKind::CompareStreams(a, _, b) => vec![a, b],

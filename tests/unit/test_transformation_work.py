@@ -1,0 +1,86 @@
+"""Work that transformations must not do: plans that a document has nothing for, and values computed again."""
+
+import pytest
+
+from sardonyx import _core
+from tests.support.drivers import engine
+
+COUNT = 300
+ITEM = "<item><title>On W7x</title><tag>w7x</tag><p>7.50</p><day>2007-01-01</day><text>a W9x b</text></item>"
+
+
+@pytest.mark.parametrize(
+    ("condition", "matches"),
+    [
+        ("$i/tag eq 'w{n}x'", [7]),
+        ("'w{n}x' eq normalize-space($i/tag)", [7]),
+        ("$i/tag = ('v{n}x', 'w{n}x')", [7]),
+        ("ends-with($i/title, 'W{n}x')", [7]),
+        ("contains(lower-case($i/title), lower-case('W{n}X'))", [7]),
+        ("contains(lower-case($i/title), 'w{n}x') or contains(lower-case($i/text), 'w{n}x')", [7, 9]),
+        ("matches($i/title, 'w{n}xs?$', 'i')", [7]),
+        ("sx:contains-words(($i/title, $i/text), 'w{n}x')", [7, 9]),
+        ("xs:decimal($i/p) > {n}", range(8)),
+        ("$i/p = ({n}.5, -1)", [7]),
+        ("xs:date($i/day) >= xs:date('2{n:03}-01-01')", range(8)),
+        ("xs:dateTime($i/day || 'T00:00:00') > current-dateTime() - xs:dayTimeDuration('P{n}D')", []),
+    ],
+)
+@pytest.mark.parametrize("form", ["for $i in //item where {} return $i/tag", "//item[{}]/tag"])
+def test_only_plans_with_a_result_are_looked_at(condition: str, matches: list[int], form: str) -> None:
+    condition = condition if "$i" in form else condition.replace("$i/", "")
+    rows = [{"subscription_id": str(n), "query": form.format(condition.format(n=n))} for n in range(COUNT)]
+    index = engine.transformations(rows)
+    assert sorted(int(key) for key, _ in index.transform(ITEM)) == list(matches)
+    assert index.profile_transformations([_core.Document.parse(ITEM)])["candidates"] == len(matches)
+
+
+@pytest.mark.parametrize(
+    ("condition", "item"),
+    [
+        ("$i/tag eq 'w'", "<tag/><tag/>"),
+        ("$i/p eq 1", "<p>2</p>"),
+        ("ends-with($i/tag, 'w')", "<tag/><tag/>"),
+        ("matches(substring($i/tag, 2), 'w')", "<tag/><tag/>"),
+        ("$i/p = (1, 2)", "<p>0</p><p>x</p>"),
+        ("xs:decimal($i/p) > 5", "<p>1e0</p>"),
+        ("xs:date($i/day) > xs:date('2024-01-01')", "<day>Monday</day>"),
+        ("xs:duration($i/p) < xs:dayTimeDuration('P1D')", "<p>P2D</p>"),
+        ("$i/tag = xs:date('2024-13-01')", ""),
+        ("matches($i/tag, $pattern)", ""),
+    ],
+)
+def test_a_document_on_which_a_condition_fails_is_looked_at(condition: str, item: str) -> None:
+    query = f"let $pattern := '(' for $i in //item where {condition} return 1"
+    index = engine.transformations([{"subscription_id": "q", "query": query}])
+    assert engine.transformed(index, f"<item>{item}</item>".encode()) == ([], {"q": "dynamic_error"})
+
+
+def test_a_quantifier_in_a_predicate_keeps_the_context() -> None:
+    index = engine.transformations([{"subscription_id": "q", "query": "//a[some $x in b satisfies $x/c = d]/d"}])
+    assert index.transform("<r><a><b><c>1</c></b><d>1</d></a></r>") == [("q", "<d>1</d>")]
+
+
+@pytest.mark.parametrize("strategy", engine.STRATEGIES)
+@pytest.mark.parametrize(
+    "query",
+    [
+        "//l[normalize-space(@c) != normalize-space(//c)]",
+        "for $l in //l[normalize-space(@c) != normalize-space(//c)] return $l",
+        "for $l in //l where normalize-space($l/@c) != normalize-space(//c) return $l",
+        "for $l at $n in //l return (string(//c)[. = 'x'], $l[@c = 'USD'])",
+    ],
+)
+def test_what_ignores_the_context_is_computed_once(query: str, strategy: str) -> None:
+    """Once for each of 4,000 lines would cost 30 million units."""
+    document = "<r><c>EUR</c>" + "<l c='EUR'/>" * 4_000 + "<l c='USD'/></r>"
+    index = engine.transformations([{"subscription_id": "q", "query": query}], strategy=strategy, cost_limit=1_000_000)
+    assert index.transform(document) == [("q", '<l c="USD"/>')]
+
+
+def test_a_text_is_put_in_lower_case_once() -> None:
+    """Once for each plan would cost 1.5 million units."""
+    query = "for $i in /item where contains(lower-case($i/title), 'w{0}x') or contains(lower-case($i/text), 'w{0}x')"
+    rows = [{"subscription_id": str(n), "query": query.format(n) + " return 1"} for n in range(COUNT)]
+    text = " ".join(f"W{n}X" for n in range(COUNT)).ljust(10_000)
+    assert len(engine.transformations(rows, cost_limit=600_000).transform(f"<item><text>{text}</text></item>")) == COUNT
