@@ -59,6 +59,14 @@ def test_a_misleading_query_is_told_of(client: TestClient) -> None:
         assert reason in html.unescape(page.text)
 
 
+def test_one_more_of_many_that_are_not_indexed_is_told_of(client: TestClient, service: Service) -> None:
+    form = "/a[b mod {} = c]"
+    assert service.register_many([(str(number), form.format(number + 2)) for number in range(99)]).warnings == ()
+    (warning,) = client.put("/v1/subscriptions/s", json={"query": form.format(500)}).json()["warnings"]
+    assert "100 queries have this form" in warning
+    assert "100 queries have this form" in client.get("/subscriptions/s").text
+
+
 def test_what_in_database_matching_cannot_decide_is_told_of(tmp_path: Path, database: str) -> None:
     service = make(tmp_path, store=database)
     assert service.register(FRESH).warnings == ()

@@ -282,7 +282,7 @@ class Service(Queries):
         area = None if wishes is None else wishes.area
         lag = self.population.update_database()
         warnings = (
-            *report.warnings,
+            *dict.fromkeys((*report.warnings, *self.population.cautions(subscription.subscription_id))),
             *lag,
             *self.population.undecidable(subscription.subscription_id),
             *backtesting.warnings(self, self.settings.limits, subscription, area, self.references),

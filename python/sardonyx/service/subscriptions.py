@@ -9,6 +9,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 
+import pyarrow as pa
+
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import Subscription
@@ -18,6 +20,7 @@ from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.db.database import installation_lags, undecidable_in_database
+from sardonyx.subscriptions.cautions import caution
 
 __all__ = ["LiveSubscriptions"]
 
@@ -98,6 +101,11 @@ class LiveSubscriptions:
             _log.warning("in-database matching is not up to date yet: %s", error)
             return ("documents inserted by SQL are not matched with this change yet; the service keeps trying",)
         return ()
+
+    def cautions(self, subscription_id: str) -> list[str]:
+        """The warnings of a subscription among all others: only here it shows that many of a form are not indexed."""
+        ids, index = pa.array([subscription_id]), self.broker.index
+        return [] if index.never_matching(ids) else [caution(subscription_id, why) for _, why in index.warnings(ids)]
 
     def undecidable(self, subscription_id: str | None = None) -> tuple[str, ...]:
         """A warning if in-database matching cannot decide this subscription, or any."""

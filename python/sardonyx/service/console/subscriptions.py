@@ -53,6 +53,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
         is_join = known.subscription.language == "xscl"
+        holder = service.broker if subscription_id in service.broker else broker_of(service, known.subscription)
         backtest = None if is_join else service.backtest(known.subscription, area=known.area, payloads=False)
         return pages(
             request,
@@ -61,7 +62,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             told=[(each, documents.get(each.document or 0)) for each in told],
             backtest=backtest,
             hint=None if backtest is None else why_none(service, known.subscription, known.area, backtest),
-            cautions=cautions(broker_of(service, known.subscription), subscription_id),
+            cautions=cautions(holder, subscription_id),
             drawing=drawn([("subscription", area)]),
             feed=feed,
             is_only_here=is_only_here(request),
