@@ -108,7 +108,7 @@ def test_the_command_line_shows_and_converts(folder: Path) -> None:
         return json.loads(result.stdout)
 
     old = run("info", folder / "index.sdx")
-    assert (old["format"], old["recompiled"]) == (FORMATS[folder.name], FORMATS[folder.name] == 7)
+    assert (old["format"], old["recompiled"]) == (FORMATS[folder.name], True)
     run("build", "-s", folder / "index.sdx", "-o", folder / "new.sdx")
     new = run("info", folder / "new.sdx")
     assert (new["format"], new["recompiled"], new["mapped_bytes"]) == (12, False, new["bytes"])

@@ -1,7 +1,7 @@
 //! The matching core of Sardonyx, free of Python.
 //!
-//! Rooms, lower ones first: [`document`] turns bytes into a flat tree, [`xpath`] parses and evaluates XPath 1.0,
-//! [`xquery`] parses XQuery, [`xscl`] parses joins,
+//! Rooms, lower ones first: [`document`] turns bytes into a flat tree, [`library`] has values and functions,
+//! [`xpath`] parses XPath 1.0 and evaluates all languages, [`xquery`] parses XQuery and XPath 3.1, [`xscl`] parses joins,
 //! [`pattern`] says what a query asks of a document, [`paths`] and [`predicates`] find what a document shares with many
 //! subscriptions, [`index`] keeps a population of subscriptions, [`matcher`] answers which of them a document satisfies,
 //! [`schema`] is what a DTD says of documents, [`relational`] makes rows of documents for databases that match.

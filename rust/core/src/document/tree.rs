@@ -86,7 +86,7 @@ impl Name {
 
     /// The name as written: `prefix:local` or `local`.
     pub fn qualified(&self) -> String {
-        if self.prefix.is_empty() { self.local.to_string() } else { format!("{}:{}", self.prefix, self.local) }
+        if self.prefix.is_empty() { self.local.to_string() } else { [&*self.prefix, ":", &*self.local].concat() }
     }
 
     /// Whether one is a copy of the other; equal names need not be.

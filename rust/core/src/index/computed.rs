@@ -7,7 +7,7 @@ use super::image::{ImageWriter, Section};
 use crate::pattern::Value;
 use crate::predicates::Strings;
 use crate::xpath::ast::{Cell, ConstantRef, ExprId, Query};
-use crate::xpath::semantics::is_closed;
+use crate::xpath::semantics::{is_closed, reads_name_only};
 use bytemuck::{Pod, Zeroable};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -22,6 +22,8 @@ pub enum Finding {
     Once,
     /// It is the number of the node among those of its parent, see [`Value::Place`].
     Counted,
+    /// It is the same at all nodes of one name.
+    ByName,
 }
 
 /// A computed value as stored: where its cells and constants start, which the next record ends, and its [`Finding`].
@@ -70,6 +72,7 @@ impl ComputedValues {
         let finding = match value {
             Value::Place(_) => Finding::Counted,
             _ if is_closed(own, own.root) => Finding::Once,
+            _ if reads_name_only(own, own.root) => Finding::ByName,
             _ => Finding::Each,
         } as u32;
         let next = self.records.len() as u32;
@@ -122,6 +125,7 @@ impl<'a> Computed<'a> {
         match self.records[number as usize].finding {
             1 => Finding::Once,
             2 => Finding::Counted,
+            3 => Finding::ByName,
             _ => Finding::Each,
         }
     }

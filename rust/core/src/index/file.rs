@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Version of envelope and catalog. A change to the compiled filters raises [`LAYOUT`] instead.
-pub const FORMAT: u32 = 13;
+pub const FORMAT: u32 = 12;
 pub(super) const HEADER_BYTES: usize = 8 + 4 + 4 + 8 + 16;
 const MAGIC: &[u8; 8] = b"SDXINDEX";
 const TRAILER_BYTES: usize = 3 * 8;

@@ -44,6 +44,8 @@ pub(super) struct FlatPlan {
     access: Option<usize>,
     /// Whether the expression says more than the tests: rows that pass still have to be verified.
     pub(super) residual: bool,
+    /// Whether it does unless there is one anchor: the access predicate is a substring, which has no column.
+    relies_on_access: bool,
 }
 
 impl FlatPlan {
@@ -58,7 +60,8 @@ impl FlatPlan {
         let anchor = &branches[number].path.edges;
         let residual = pattern.conjunctions.len() > 1 || !pattern.first().is_exact;
         let (needed, tests) = Default::default();
-        let mut plan = FlatPlan { anchor: anchor[..].into(), needed, tests, access: None, residual };
+        let mut plan =
+            FlatPlan { anchor: anchor[..].into(), needed, tests, access: None, residual, relies_on_access: false };
         for leaf in pattern.shared().filter(|leaf| !leaf.follows) {
             let value = if let Some(Value::Of(expr)) = leaf.atom.value { Some(expr) } else { None };
             let is_compared = leaf.atom.value.is_none() || (value.is_some() && leaf.atom.test != AtomTest::Exists);
@@ -69,6 +72,10 @@ impl FlatPlan {
                 }
                 AtomTest::Exists => {
                     plan.needed.push(leaf.atom.path.edges[anchor.len()..].into());
+                    continue;
+                }
+                AtomTest::Contains(_) | AtomTest::StartsWith(_) | AtomTest::OneOf(..) if access == [&leaf.atom] => {
+                    plan.relies_on_access = true;
                     continue;
                 }
                 AtomTest::Contains(_) | AtomTest::StartsWith(_) | AtomTest::OneOf(..) => {
@@ -103,6 +110,8 @@ struct Seen {
 /// What a plan sees in one document.
 #[derive(Debug)]
 pub(super) struct FlatView {
+    /// Whether rows that pass still have to be verified.
+    pub(super) residual: bool,
     /// The test that is known to hold.
     known: Option<usize>,
     /// Number of anchors at which every other test has values.
@@ -137,7 +146,8 @@ impl FlatView {
         anchors.push(0);
         select(&plan.anchor, document, symbols, anchors, next, budget)?;
         let known = plan.access.filter(|_| anchors.len() == 1);
-        let mut found = FlatView { known, anchors: 0, row_marks: 0, seen: Vec::new(), ends: SmallVec::new() };
+        let residual = plan.residual || (plan.relies_on_access && anchors.len() > 1);
+        let mut found = FlatView { residual, known, anchors: 0, row_marks: 0, seen: Vec::new(), ends: SmallVec::new() };
         for anchor in anchors {
             let (seen, ends) = (found.seen.len(), found.ends.len());
             let (mut every, mut marks) = (true, 1);

@@ -7,10 +7,10 @@ use crate::budget::Budget;
 use crate::document::NodeId;
 use crate::index::Finding;
 use crate::paths::{StateId, TrieNode};
-use crate::predicates::{NO_POSTING, Posting, PredicateIndex};
+use crate::predicates::{NO_POSTING, Posting, PredicateIndex, flags};
 use crate::xpath::evaluate::{Computed, EvaluateError, Evaluator};
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 /// The parts of a budget that one value may cost at all nodes together, and that all of them may. Where they cost more,
 /// those who wait for them are evaluated one by one.
@@ -33,6 +33,8 @@ pub(super) struct Computing {
     cost: u64,
     /// By value and parent: how many nodes were counted.
     counts: HashMap<(u32, NodeId), u32, FixedState>,
+    /// The states and names for which values that depend on the name alone were looked up.
+    pub(super) names: HashSet<(StateId, u32), FixedState>,
     /// Where values would have been computed that cost too much.
     unknown: Vec<TrieNode>,
     /// The postings of these: whether they hold is not known.
@@ -44,6 +46,7 @@ impl Computing {
         self.costs.clear();
         self.cost = 0;
         self.counts.clear();
+        self.names.clear();
         if !self.unknown.is_empty() {
             self.unknown.clear();
             self.doubted.clear();
@@ -107,6 +110,12 @@ impl Walker {
             let state = self.step(index, state, class);
             let finding = index.computed.finding(number);
             if finding == Finding::Once && self.paths.attached(state).stamp == self.document_number {
+                continue;
+            }
+            if finding == Finding::ByName
+                && self.paths.attached(state).flags & (flags::PLACES | flags::VALUE_PLACES) == 0
+                && !self.computing.names.insert((state, source.evaluator.document().node(node).name))
+            {
                 continue;
             }
             let probe = |value, number| Probe { state, node, last: None, value, number };

@@ -47,6 +47,7 @@ impl std::ops::AddAssign for RowCounts {
 
 /// Runs shorter than this are verified row by row: looking up values for columns would cost more.
 const MIN_COLUMNAR_ROWS: usize = 4;
+const MIN_COMPUTED_ROWS: usize = 256;
 
 /// So many rows of one signature in a row are worth an evaluation for all of them.
 const MIN_GROUP_ROWS: usize = 16;
@@ -425,12 +426,20 @@ impl<'a> Decider<'a> {
         if matches!(passage, Passage::Decided) {
             self.out.rows.decided += rows.len() as u64;
             append(&mut self.out.satisfied, self.view.subscriptions_of_rows(rows));
-        } else if rows.len() < MIN_COLUMNAR_ROWS || !self.refine(run, rows.clone()) {
+        } else if !self.is_columnar(run, rows.len()) || !self.refine(run, rows.clone()) {
             self.verify(run.signature, rows);
         }
         if self.pending.len() >= VERIFY_BATCH {
             self.verify_pending();
         }
+    }
+
+    /// Whether so many rows of a run are worth trying by columns. Few are, if the values that they compare are computed and
+    /// the signature is large, so that other runs are likely to need them too.
+    #[inline]
+    fn is_columnar(&self, run: &RowRun, rows: usize) -> bool {
+        let is_computed = |signature: Signature| !signature.plain && signature.rows.len() >= MIN_COMPUTED_ROWS;
+        rows >= MIN_COLUMNAR_ROWS || is_computed(self.view.signature(run.signature))
     }
 
     fn verify(&mut self, signature: u32, rows: Range<u32>) {
@@ -512,8 +521,9 @@ impl<'a> Decider<'a> {
         held.clear();
         self.budget.charge(seen.cost(rows.len()));
         seen.refine(&plan, &view, &signature, rows, scratch, &mut held);
+        let residual = seen.residual;
         for row in &held {
-            if plan.residual {
+            if residual {
                 self.verify(run.signature, *row..row + 1);
             } else {
                 append(&mut self.out.satisfied, view.subscriptions_of(*row));

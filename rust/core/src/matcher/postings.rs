@@ -249,6 +249,7 @@ impl Walker {
         }
         self.leads.carry(&mut self.found);
         self.values.clear();
+        self.computing.names.clear();
         self.leads.clear();
         self.hit_nodes.forget();
         let Walker { paths, leads, hit_nodes, .. } = self;

@@ -1,7 +1,7 @@
 //! Static semantics: the functions that `xpath` may call, and shorthands for the [`Facts`](super::ast::Facts) of cells.
 
 pub use super::ast::Type;
-use super::ast::{Expr, ExprId, Function, ListId, PathStart, Query};
+use super::ast::{Axis, Expr, ExprId, Function, ListId, NONE, PathStart, Query};
 
 /// A function as XPath 1.0 calls it.
 #[derive(Clone, Copy, Debug)]
@@ -134,4 +134,31 @@ pub fn is_plain(query: Query<'_>) -> bool {
         ),
     };
     query.cells.len() <= MAX_PLAIN_CELLS && (0..query.cells.len() as u32).all(is_known)
+}
+
+/// Whether an expression reads nothing of the document but the name of the context node.
+pub fn reads_name_only(query: Query<'_>, expr: ExprId) -> bool {
+    let is_own = |nodes: ExprId| match query.expr(nodes) {
+        Expr::Path(PathStart::Context, first) => {
+            query.steps(first).all(|step| step.axis == Axis::SelfAxis && step.predicates == NONE)
+        }
+        _ => false,
+    };
+    let is_test = |operand: ExprId| is_own(operand) || reads_name_only(query, operand);
+    match query.expr(expr) {
+        Expr::StringConstant(_) | Expr::NumberConstant(_) | Expr::Literal(..) => true,
+        Expr::And(a, b) | Expr::Or(a, b) => is_test(a) && is_test(b),
+        Expr::Hinted(_, a) => is_test(a),
+        Expr::Compare(_, a, b) | Expr::General(_, a, b) | Expr::Value(_, a, b) => {
+            reads_name_only(query, a) && reads_name_only(query, b)
+        }
+        Expr::Sequence(members) => query.list(members).all(|member| reads_name_only(query, member)),
+        Expr::Call(function, arguments) | Expr::Apply(function, arguments) => match function {
+            Function::Name | Function::LocalName | Function::NamespaceUri => query.list(arguments).all(is_own),
+            Function::Not | Function::Boolean => query.list(arguments).all(is_test),
+            Function::Id | Function::Lang => false,
+            _ => arguments != NONE && query.list(arguments).all(|argument| reads_name_only(query, argument)),
+        },
+        _ => false,
+    }
 }

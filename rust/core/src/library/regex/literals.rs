@@ -75,6 +75,13 @@ pub(super) fn required(pattern: &Pattern) -> Option<Required> {
     facts(&pattern.root, &pattern.classes).into_required()
 }
 
+/// The longest literal at the top of a pattern that is no part of a known one.
+pub(super) fn further(pattern: &Pattern, known: &[String]) -> Option<String> {
+    let Node::Concatenation(nodes) = &pattern.root else { return None };
+    let literals = nodes.iter().filter_map(|node| if let Node::Literal(text) = node { Some(fold(text)) } else { None });
+    literals.filter(|text| text.len() > 1 && !known.iter().any(|known| known.contains(text))).max_by_key(String::len)
+}
+
 /// Distinct literals, if they are few enough.
 fn few(mut literals: Vec<String>) -> Option<Vec<String>> {
     literals.sort_unstable();

@@ -60,6 +60,11 @@ pub fn required_literals(pattern: &str, flags: &str) -> Option<Vec<String>> {
     literals::required(&Pattern::parse(pattern, flags).ok()?).map(|required| required.literals)
 }
 
+/// A folded string that every match contains besides one of the [`required_literals`], which are `known`.
+pub fn further_literal(pattern: &str, flags: &str, known: &[String]) -> Option<String> {
+    literals::further(&Pattern::parse(pattern, flags).ok()?, known)
+}
+
 /// `matches`
 ///
 /// # Errors

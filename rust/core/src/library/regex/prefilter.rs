@@ -61,7 +61,7 @@ impl Needle {
             let differences: [u8; BLOCK] =
                 std::array::from_fn(|at| ((a[at] | x.0) ^ x.1) | ((b[at] | y.0) ^ y.1) | ((c[at] | z.0) ^ z.1));
             if differences.iter().fold(false, |any, difference| any | (*difference == 0))
-                && let Some(found) = (at..at + BLOCK).find(is_at)
+                && let Some(found) = (at..at + BLOCK).filter(|place| differences[place - at] == 0).find(is_at)
             {
                 return Some(found);
             }

@@ -26,11 +26,13 @@ impl Sink {
         Sink { nodes: NodeList::new(), ordered: true, most }
     }
 
+    #[inline]
     fn push(&mut self, node: NodeRef) {
         self.ordered &= self.nodes.last().is_none_or(|last| *last < node);
         self.nodes.push(node);
     }
 
+    #[inline]
     fn full(&self) -> bool {
         self.nodes.len() >= self.most
     }
@@ -82,6 +84,25 @@ impl Evaluation<'_, '_> {
             && evaluator.symbols.is_expanded_only(symbol)
     }
 
+    /// Adds the elements below a node that pass a test.
+    fn descendants(&mut self, above: NodeId, test: NodeTest, sink: &mut Sink) -> Outcome<()> {
+        let (nodes, symbols) = (self.document.nodes(), self.evaluator.symbols);
+        let left = self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost);
+        let below = &nodes[above as usize + 1..nodes[above as usize].last as usize + 1];
+        let mut visits = 0;
+        for node in below.iter().take(usize::try_from(left.saturating_add(1)).unwrap_or(usize::MAX)) {
+            visits += 1;
+            if node.kind == NodeKind::Element && passes(symbols, node, Axis::Descendant, test) {
+                sink.push(NodeRef::tree(above + visits));
+                if sink.full() {
+                    break;
+                }
+            }
+        }
+        self.evaluator.visited += u64::from(visits);
+        self.charge(u64::from(visits))
+    }
+
     /// Adds the children of a node that pass a name test: the commonest step.
     #[inline]
     fn named_children(&mut self, parent: NodeId, symbol: Symbol, sink: &mut Sink) -> Outcome<()> {
@@ -118,6 +139,22 @@ impl Evaluation<'_, '_> {
                     let count = listed.len().min(sink.most.saturating_sub(sink.nodes.len()));
                     listed[..count].iter().for_each(|id| sink.push(NodeRef::tree(*id)));
                     return self.charge(1 + count as u64);
+                }
+                (Axis::Descendant, NodeTest::Name(_) | NodeTest::Any) => return self.descendants(id, test, sink),
+                (Axis::Attribute, NodeTest::Name(symbol)) => {
+                    let (document, symbols) = (self.document, self.evaluator.symbols);
+                    let mut visits = 0;
+                    for attribute in document.attributes(id) {
+                        if symbols.passes(document.node(attribute).name, symbol) {
+                            sink.push(NodeRef::tree(attribute));
+                        }
+                        visits += 1;
+                    }
+                    return self.charge(visits);
+                }
+                (Axis::SelfAxis, NodeTest::Node) => {
+                    sink.push(node);
+                    return self.charge(1);
                 }
                 _ => {}
             }

@@ -211,9 +211,9 @@ impl<'d> Evaluation<'_, 'd> {
             Function::NamespaceUri if document.node(node.id()).kind == NodeKind::ProcessingInstruction => {
                 Text::Borrowed("")
             }
-            Function::NamespaceUri => Text::Borrowed(&*name.uri),
+            Function::NamespaceUri => Text::Borrowed(&name.uri),
             Function::Name if !name.prefix.is_empty() => name.qualified().into(),
-            _ => Text::Borrowed(&*name.local),
+            _ => Text::Borrowed(&name.local),
         })
     }
 

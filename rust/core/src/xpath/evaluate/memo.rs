@@ -11,7 +11,7 @@
 use super::value::{Closed, NodeRef, Nodes};
 use super::{Context, Evaluation, Map};
 use crate::library::{Failure, Item, Outcome, Sequence, Text};
-use crate::xpath::ast::{ConstantRef, ExprId};
+use crate::xpath::ast::{ConstantRef, Expr, ExprId};
 use hashbrown::HashSet;
 use smallvec::SmallVec;
 use std::rc::Rc;
@@ -173,7 +173,11 @@ impl<'d> Evaluation<'_, 'd> {
     /// Whether an expression is memoised by [`Self::closed`]: it would be computed again, and that is worth avoiding.
     #[inline]
     pub(super) fn is_invariant(&self, expr: ExprId) -> bool {
-        self.nesting > 0 && self.query.facts(expr).is_closed() && !self.query.cells[expr as usize].is_leaf()
+        // Evaluated once, a path may still be one that other subscriptions have.
+        let is_path = || self.is_inner && matches!(self.query.expr(expr), Expr::Path(..));
+        self.query.facts(expr).is_closed()
+            && (self.nesting > 0 || is_path())
+            && !self.query.cells[expr as usize].is_leaf()
     }
 
     /// The value of an expression that does not depend on the context.
@@ -187,16 +191,18 @@ impl<'d> Evaluation<'_, 'd> {
             return self.charge(1).and(value);
         }
         let compute = |run: &mut Self| {
-            // Its parts are computed once here, but other expressions may have them, too.
-            let repeats = std::mem::replace(&mut run.repeats, 0);
+            let outer = (run.nesting, run.is_inner, run.repeats);
+            (run.nesting, run.is_inner, run.repeats) = (0, true, 0);
             let value = compute(run, expr, Context::of(NodeRef::ROOT));
-            run.repeats = repeats;
+            (run.nesting, run.is_inner, run.repeats) = outer;
             value.map(T::keep)
         };
         let mut key = self.key(T::ENTRY, NodeRef::ROOT);
         let known = if self.spell(expr, &mut key) { self.shared(&key, compute) } else { compute(self) };
         let value = given(&known);
-        self.memo.closed.insert((expr, T::ENTRY), known);
+        if self.nesting > 0 {
+            self.memo.closed.insert((expr, T::ENTRY), known);
+        }
         value
     }
 

@@ -349,8 +349,10 @@ struct Evaluation<'r, 'd> {
     constants: Constants<'r, 'd>,
     host: Option<&'d dyn Host>,
     is_strict: bool,
-    /// Predicates and other loops around the current expression.
+    /// Predicates and other loops around the current expression that have several items.
     nesting: usize,
+    /// Whether it is inside of any of them, whatever their items.
+    is_inner: bool,
     /// Enclosing predicates that may meet the same node again.
     repeats: usize,
     /// Context items that are no nodes of the document, innermost last.
@@ -368,7 +370,8 @@ impl<'r, 'd> Evaluation<'r, 'd> {
         is_strict: bool,
     ) -> Self {
         let (document, items, memo) = (evaluator.document, Vec::new(), LocalMemo::default());
-        Evaluation { evaluator, document, query, constants, host, is_strict, nesting: 0, repeats: 0, items, memo }
+        let (nesting, is_inner, repeats) = (0, false, 0);
+        Evaluation { evaluator, document, query, constants, host, is_strict, nesting, is_inner, repeats, items, memo }
     }
 
     #[inline]
@@ -416,14 +419,14 @@ impl<'r, 'd> Evaluation<'r, 'd> {
         }
     }
 
-    /// Evaluates something that is evaluated again and again, for nodes that may come `again` or not.
+    /// Runs a loop over so many items, whose nodes may come `again` or not.
     #[inline]
-    fn nested<T>(&mut self, again: bool, evaluate: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<T> {
-        self.nesting += 1;
-        self.repeats += usize::from(again);
-        let value = evaluate(self);
-        self.nesting -= 1;
-        self.repeats -= usize::from(again);
+    fn nested<T>(&mut self, items: usize, again: bool, run: impl FnOnce(&mut Self) -> Outcome<T>) -> Outcome<T> {
+        let outer = (self.nesting, self.is_inner, self.repeats);
+        (self.nesting, self.is_inner, self.repeats) =
+            (outer.0 + usize::from(items > 1), true, outer.2 + usize::from(again));
+        let value = run(self);
+        (self.nesting, self.is_inner, self.repeats) = outer;
         value
     }
 

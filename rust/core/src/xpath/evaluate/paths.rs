@@ -3,14 +3,17 @@
 use super::memo::{Key, Known};
 use super::value::{NodeList, NodeRef, Nodes};
 use super::{Context, Evaluation, axes};
+use crate::document::NodeKind;
 use crate::library::compare::numeric_order;
 use crate::library::{Atomic, Item, Outcome, effective_boolean};
 use crate::xpath::ast::{ConstantRef, Expr, ExprId, NONE, NumberType, PathStart, Step, StepId, Type};
-use crate::xpath::semantics::is_positional_list;
+use crate::xpath::semantics::{is_positional_list, reads_name_only};
 use std::cmp::Ordering;
 
 /// What is asked of a key whose nodes are a context, see [`Evaluation::context_nodes`].
 const CONTEXT_ENTRY: u8 = 8;
+/// Among so many nodes, names come again.
+const MANY_NODES: usize = 32;
 /// The context of a longer path is not shared.
 const CONTEXT_STEPS: usize = 32;
 
@@ -159,9 +162,12 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// Keeps the first `most` nodes that pass a predicate; their order gives the positions.
     pub(super) fn retain(&mut self, nodes: &mut NodeList, predicate: ExprId, again: bool, most: usize) -> Outcome<()> {
+        if nodes.len() >= MANY_NODES && !self.is_strict && self.retain_by_name(nodes, predicate)? {
+            return Ok(());
+        }
         let size = nodes.len();
         let mut kept = 0;
-        self.nested(again, |run| {
+        self.nested(size, again, |run| {
             for at in 0..size {
                 let node = nodes[at];
                 if run.passes(predicate, Context { node, position: at + 1, size })? {
@@ -176,6 +182,41 @@ impl<'d> Evaluation<'_, 'd> {
         })?;
         nodes.truncate(kept);
         Ok(())
+    }
+
+    /// If a predicate begins with a test of the name, as in `*[ends-with(name(), 'Amount')]`, keeps the nodes that pass
+    /// that test, which is evaluated once for each name. Whether it is the whole predicate.
+    fn retain_by_name(&mut self, nodes: &mut NodeList, predicate: ExprId) -> Outcome<bool> {
+        let mut test = predicate;
+        while let Expr::And(first, _) = self.query.expr(test)
+            && !reads_name_only(self.query, test)
+        {
+            test = first;
+        }
+        if self.query.facts(predicate).is_positional() || !reads_name_only(self.query, test) {
+            return Ok(false);
+        }
+        self.charge((nodes.len() + self.document.names().len()) as u64 / 4)?;
+        let mut verdicts = vec![None; self.document.names().len()];
+        let mut kept = 0;
+        for at in 0..nodes.len() {
+            let (node, found) = (nodes[at], self.document.node(nodes[at].id()));
+            let is_element = found.kind == NodeKind::Element && node.is_in_tree();
+            let held = match verdicts[found.name as usize].filter(|_| is_element) {
+                Some(held) => held,
+                None => {
+                    let held = self.boolean(test, Context::of(node));
+                    self.or_false(held)?
+                }
+            };
+            if is_element {
+                verdicts[found.name as usize] = Some(held);
+            }
+            nodes[kept] = node;
+            kept += usize::from(held);
+        }
+        nodes.truncate(kept);
+        Ok(test == predicate)
     }
 
     /// Whether a predicate holds: a number is compared with the position.
@@ -219,7 +260,7 @@ impl<'d> Evaluation<'_, 'd> {
                     let query = self.query;
                     let conditions = || query.list(step.predicates).filter(|one| !query.facts(*one).is_positional());
                     let candidates = std::mem::take(&mut nodes);
-                    self.nested(!axes::is_exclusive(step.axis) && self.nesting > 0, |run| {
+                    self.nested(candidates.len(), !axes::is_exclusive(step.axis) && self.nesting > 0, |run| {
                         'nodes: for node in candidates {
                             for condition in conditions() {
                                 if !run.may_hold(condition, node)? {

@@ -75,7 +75,7 @@ impl<'d> Evaluation<'_, 'd> {
             }
             Expr::Bind(Binder::For, slot, value, body) => {
                 let (items, mut all) = (self.sequence(value, context)?, Sequence::new());
-                self.nested(false, |run| {
+                self.nested(items.len(), false, |run| {
                     items.into_iter().try_for_each(|item| {
                         run.evaluator.bind(slot, Ok(Sequence::from_buf([item])));
                         let value = run.sequence(body, context)?;
@@ -145,7 +145,7 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
     ) -> Outcome<bool> {
         let items = self.items(value, context)?;
-        self.nested(false, |run| {
+        self.nested(items.len(), false, |run| {
             let mut undecided = Ok(!is_some);
             for item in items.iter() {
                 run.charge(1)?;
@@ -169,7 +169,7 @@ impl<'d> Evaluation<'_, 'd> {
         let mut items = self.sequence(primary, context)?;
         for predicate in self.query.list(predicates) {
             let size = items.len();
-            items = self.nested(self.nesting > 0, |run| {
+            items = self.nested(size, self.nesting > 0, |run| {
                 let mut kept = Sequence::new();
                 for (at, item) in items.into_iter().enumerate() {
                     if run.focused(&item, (at + 1, size), |run, context| run.passes(predicate, context))? {
@@ -184,7 +184,7 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// The values of an expression at each item, one after the other.
     fn map(&mut self, items: &[Item<'d>], expr: ExprId) -> Outcome<Sequence<'d>> {
-        self.nested(false, |run| {
+        self.nested(items.len(), false, |run| {
             let mut all = Sequence::new();
             for (at, item) in items.iter().enumerate() {
                 let value = run.focused(item, (at + 1, items.len()), |run, context| run.sequence(expr, context))?;

@@ -48,6 +48,20 @@ impl Normaliser<'_> {
         steps.iter().rev().fold(next, |next, step| self.builder.step(Step { next, ..*step }))
     }
 
+    /// The same, with `./b` as `b` and `//b` as one step.
+    fn concatenated(&mut self, steps: &[Step], tail: StepId) -> StepId {
+        let Some((last, before)) = steps.split_last().filter(|_| tail != NONE) else {
+            return self.chained(steps, tail);
+        };
+        let next = self.query().step(tail);
+        let is_everything = Step { axis: Axis::DescendantOrSelf, ..HERE } == *last;
+        if is_everything && next.axis == Axis::Child && !is_positional_list(self.query(), next.predicates) {
+            let tail = self.builder.step(Step { axis: Axis::Descendant, ..next });
+            return self.chained(before, tail);
+        }
+        self.chained(if *last == HERE { before } else { steps }, tail)
+    }
+
     /// The paths that a union consists of; none if it has other operands, or too many.
     fn branches(&self, id: ExprId) -> Option<SmallVec<[(PathStart, StepId); 4]>> {
         let (mut open, mut found) = (Ids::from_slice(&[id]), SmallVec::new());
@@ -78,9 +92,7 @@ impl Normaliser<'_> {
                 steps[last].predicates = self.builder.list(&all);
             }
             for tail in tails {
-                // `./b` is `b`.
-                let steps = if *tail != NONE && steps[..] == [HERE] { &[] } else { &steps[..] };
-                let first = self.chained(steps, *tail);
+                let first = self.concatenated(&steps, *tail);
                 paths.push(self.builder.expr(Expr::Path(start, first)));
             }
         }

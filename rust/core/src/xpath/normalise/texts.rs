@@ -27,13 +27,19 @@ impl Normaliser<'_> {
             }
             Function::Matches if wanted => {
                 let flags = rest.first().map_or(Some("".into()), |flags| self.text(*flags))?;
-                let literals = regex::required_literals(&self.text(constant)?, &flags)?;
-                let (folded, mut any) = (self.builder.call(Function::Fold, &[subject]), Junction::new(true));
-                for literal in literals {
-                    let literal = self.builder.string(&literal);
-                    any.push(Truth::Where(self.builder.call(Function::Contains, &[folded, literal])));
+                let pattern = self.text(constant)?;
+                let literals = regex::required_literals(&pattern, &flags)?;
+                let further = regex::further_literal(&pattern, &flags, &literals);
+                let (folded, mut all) = (self.builder.call(Function::Fold, &[subject]), Junction::new(false));
+                for alternatives in [&literals[..], further.as_slice()].into_iter().filter(|some| !some.is_empty()) {
+                    let mut any = Junction::new(true);
+                    for literal in alternatives {
+                        let literal = self.builder.string(literal);
+                        any.push(Truth::Where(self.builder.call(Function::Contains, &[folded, literal])));
+                    }
+                    all.push(self.joined(any));
                 }
-                let hint = self.joined(any);
+                let hint = self.joined(all);
                 Some(self.hinted(hint, id))
             }
             _ => None,
