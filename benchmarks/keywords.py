@@ -1,0 +1,117 @@
+"""100,000 subscriptions of words, patterns or dates on real feed items, against as many plain `contains`."""
+
+from __future__ import annotations
+
+import random
+import re
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
+
+from lxml import etree
+
+from benchmarks.contenders import Local, Process, interleaved_us, sardonyx
+from benchmarks.data import SHARED
+from benchmarks.measure import Figure
+from sardonyx import Broker
+
+__all__ = ["FORMS", "items", "queries", "run", "vocabulary"]
+
+_COUNT = 100_000
+_PLAIN = "plain contains"
+_FIRST_DAY = datetime(2015, 1, 1, tzinfo=UTC)
+
+
+def _period(chance: random.Random) -> str:
+    start = _FIRST_DAY + timedelta(hours=chance.randrange(10 * 365 * 24))
+    since, until = (f"xs:dateTime('{each.isoformat()}')" for each in (start, start + timedelta(days=7)))
+    return f"parse-ietf-date(pubDate) >= {since} and parse-ietf-date(pubDate) < {until}"
+
+
+FORMS: dict[str, tuple[str, Callable[[str, str, str, random.Random], str]]] = {
+    _PLAIN: ("xpath", lambda field, a, *_: f"contains({field}, '{a}')"),
+    "ignoring case": ("xpath", lambda field, a, *_: f"contains(lower-case({field}), '{a}')"),
+    "translate with the word's letters": (
+        "xpath",
+        lambda field, a, *_: f"contains(translate({field}, '{a.upper()}', '{a}'), '{a}')",
+    ),
+    "a word": ("xpath", lambda field, a, *_: f"sx:contains-words({field}, '{a}')"),
+    "two words with and": (
+        "xpath",
+        lambda field, a, b, _: f"sx:contains-words({field}, '{a}') and sx:contains-words({field}, '{b}')",
+    ),
+    "two words with and not": (
+        "xpath",
+        lambda field, a, b, _: f"sx:contains-words({field}, '{a}') and not(sx:contains-words({field}, '{b}'))",
+    ),
+    "a pattern with a literal": ("xpath", lambda field, a, *_: f"matches({field}, '{a}\\w*\\s+\\w+', 'i')"),
+    "distinct patterns": ("xpath", lambda field, a, b, _: f"matches({field}, '{a}\\w*\\W+{b}', 'i')"),
+    "a week of dates": ("xpath3", lambda _field, _a, _b, chance: _period(chance)),
+    "a word, and no older than some hours": (
+        "xpath3",
+        lambda field, a, _, chance: (
+            f"sx:contains-words({field}, '{a}') and parse-ietf-date(pubDate) > current-dateTime() - "
+            f"xs:dayTimeDuration('PT{chance.randrange(1, 200_000)}H')"
+        ),
+    ),
+}
+"""Language and condition, from the field, two words and a source of chance."""
+
+
+def items() -> list[bytes]:
+    """The RSS items with title, description and date in the shared feeds."""
+    found = []
+    for file in sorted((SHARED / "docs").glob("feeds-*/*")):
+        try:
+            root = etree.fromstring(file.read_bytes())
+        except etree.XMLSyntaxError:
+            continue
+        found += [
+            etree.tostring(item, encoding="UTF-8", with_tail=False)
+            for item in root.iter("item")
+            if all(item.findtext(name) for name in ("title", "description", "pubDate"))
+        ]
+    return found
+
+
+def vocabulary(documents: list[bytes]) -> list[str]:
+    """The distinct words of three ASCII letters or more in titles and descriptions, in lower case."""
+    texts = (etree.fromstring(each).findtext(name, "") for each in documents for name in ("title", "description"))
+    return sorted({word for text in texts for word in re.findall(r"\b[a-z]{3,}\b", text.lower())})
+
+
+def queries(form: str, field: str, words: list[str], count: int) -> list[str]:
+    """Filters of one of `FORMS`; all forms draw the same words."""
+    drawing, chance = random.Random(1), random.Random(2)
+    return [f"/item[{FORMS[form][1](field, *drawing.sample(words, 2), chance)}]" for _ in range(count)]
+
+
+def run(full: bool) -> Iterator[Figure]:
+    """Time per item as a multiple of that of plain `contains` on the same field, and peak memory."""
+    every = items()
+    documents, words = every if full else every[::5], vocabulary(every)
+    yield Figure("keywords", f"mean size of {len(documents)} items", sum(map(len, documents)) / len(documents), "bytes")
+    yield Figure("keywords", "vocabulary", len(words), "words")
+    with sardonyx(sys.executable, [], documents) as empty:
+        yield Figure("keywords", "peak memory without subscriptions", (base := empty.peak_megabytes()), "MB")
+    for field in ("title", "description"):
+        title = f"keywords in the {field}"
+        with ExitStack() as stack:
+            contenders: dict[str, Local | Process] = {}
+            for form, (language, _) in FORMS.items():
+                some = queries(form, field, words, _COUNT)
+                process = stack.enter_context(sardonyx(sys.executable, some, documents, language=language))
+                contenders[form] = process
+                broker = Broker()
+                broker.register_many(
+                    {"subscription_id": str(n), "query": q, "language": language} for n, q in enumerate(some)
+                )
+                yield Figure(title, f"{form}, undecided", len(broker.match_batch(documents).errors), "pairs", 0)
+                yield Figure(title, f"{form}, matches", sum(map(len, process.answers)) / len(documents), "an item")
+                yield Figure(title, f"{form}, peak memory added", process.peak_megabytes() - base, "MB", 200)
+            times = interleaved_us(contenders, 15 if full else 5)
+        for form, time in times.items():
+            yield Figure(title, form, time, "µs")
+            if form != _PLAIN:
+                yield Figure(title, f"{form} / {_PLAIN}", time / times[_PLAIN], "times", 5)
