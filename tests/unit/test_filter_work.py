@@ -1,0 +1,95 @@
+"""Filters as people write them: how many rows a document is compared with, and what registration and `explain` say."""
+
+import pytest
+
+from sardonyx import Broker
+
+
+def registered(form, count, language="xpath"):
+    """A broker with filters for `count` numbers `n`, where `m` is the next number, and the warnings."""
+    broker = Broker()
+    rows = ({"id": str(n), "query": form.format(n=n, m=n + 1), "language": language} for n in range(count))
+    report = broker.register_many(rows)
+    assert not report.refused
+    return broker, report.warnings
+
+
+def matches(broker, document):
+    """`match` raises if a filter is undecided."""
+    return sorted(map(int, broker.match(document)))
+
+
+@pytest.mark.parametrize(
+    "test",
+    [
+        "contains(translate(d, 'W', 'w'), 'w{}x')",
+        "contains(lower-case(d), 'w{}x')",
+        "sx:contains-words(d, 'w{}x')",
+    ],
+)
+@pytest.mark.parametrize(("joint", "expected"), [("{} and {}", range(2999)), ("{} and not({})", [2999])])
+def test_two_keywords_are_decided_from_one_search(test, joint, expected):
+    broker, warnings = registered("/i[" + joint.format(test.format("{n}"), test.format("{m}")) + "]", 3000)
+    assert matches(broker, "<i><d>" + " ".join(f"W{n}x" for n in range(3000)) + "</d></i>") == list(expected)
+    assert (broker.stats()["verified_rows"], warnings) == (0, ())
+
+
+def test_translate_with_the_letters_of_each_word_is_looked_up():
+    words = [f"{a}{b}{c}" for a in "abcdefgh" for b in "ijklmnop" for c in "qrstuvwx"]
+    broker = Broker()
+    broker.register_many((word, f"/i[contains(translate(t, '{word.upper()}', '{word}'), '{word}')]") for word in words)
+    assert broker.match("<i><t>AiQ and hpx</t></i>") == ["aiq", "hpx"]
+    assert broker.stats()["candidate_rows"] == 2
+
+
+@pytest.mark.parametrize(
+    ("form", "language"),
+    [
+        ("//a[not(not(x{n}))]", "xpath"),
+        ("(//a|//c)[x{n}]", "xpath"),
+        ("//a[not(not(x{n}) or @hidden)]", "xpath"),
+        ("//a[k = concat('v', '{n}')]", "xpath"),
+        ("//a[ends-with(t, ' {n}.')]", "xpath"),
+        ("//a[matches(t, 'NUMBER\\s{n}\\.', 'i')][k = 'v{n}']", "xpath"),
+        ("//a[k eq 'v{n}']", "xpath3"),
+        ("//a[k = ('u{n}', 'v{n}')]", "xpath3"),
+        ("//a[some $k in k satisfies $k = 'v{n}']", "xpath3"),
+        ("//a[tokenize(t, ' ') = '{n}.']", "xpath3"),
+    ],
+)
+def test_no_spelling_hides_a_condition(form, language):
+    broker, warnings = registered(form, 1000, language)
+    assert matches(broker, "<r>" + "<a/>" * 50 + "<a><x7/><k>v7</k><t>number 7.</t></a></r>") == [7]
+    assert broker.stats()["candidate_rows"] <= 2
+    assert warnings == ()
+
+
+def test_a_condition_without_constants_is_decided_once_for_its_group():
+    broker, _ = registered("//s[not(@d)][@n != {n}]", 1000)
+    assert matches(broker, "<r>" + "<s d='1' n='1'/>" * 100 + "</r>") == []
+    assert [broker.stats()[name] for name in ("columnar_rows", "verified_rows")] == [0, 0]
+    assert matches(broker, "<r><s d='1' n='2'/><s n='1'/></r>") == [0, *range(2, 1000)]
+
+
+@pytest.mark.parametrize("form", ["//s[@n != {n}]", "//s[@a * {n} > @b]", "//s[not(contains(., 'w{n}'))]"])
+def test_what_stays_linear_is_reported(form):
+    (warning,) = registered(form, 1000)[1]
+    assert "1000 queries have this form" in warning
+    assert registered(form, 10)[1] == ()
+
+
+def test_a_comparison_with_true_has_the_meaning_of_its_language():
+    document = "<a><b>false</b></a>"
+    first, (warning,) = registered("/a[b = true()]", 1)
+    assert matches(first, document) == [0]
+    assert "only asks whether `b` exists" in warning
+    later, warnings = registered("/a[b = true()]", 1, "xpath3")
+    assert (matches(later, document), warnings) == ([], ())
+
+
+@pytest.mark.parametrize("condition", ["xs:decimal(b) > 1", "not(xs:decimal(b) > 1)"])
+def test_explain_shows_the_error_that_made_a_condition_unknown(condition):
+    broker, _ = registered(f"/a[{condition}]", 1, "xpath3")
+    explanation = broker.explain("0", "<a><b>x</b></a>")
+    assert not explanation.matched
+    assert 'FORG0001: "x" is no xs:decimal' in str(explanation)
