@@ -169,7 +169,8 @@ impl Compiler<'_, '_> {
                     return self.unknown(over);
                 };
                 if self.strings.get(number).is_empty() {
-                    return TRUE; // without any node, too
+                    // Without any node, too; but not where the subject raises an error.
+                    return if self.query.facts(subject).can_fail() { self.unknown(over) } else { TRUE };
                 }
                 // Only the first node counts. Where there may be several, any of them is as near as one can get.
                 let sure = matches!(self.query.expr(subject), Expr::Path(_, first) if self.at_most_one(first));
