@@ -196,12 +196,9 @@ impl<'d> Evaluation<'_, 'd> {
 
     /// `a/b`: nodes in document order, or values as they come.
     fn each(&mut self, a: ExprId, b: ExprId, context: Context) -> Outcome<Sequence<'d>> {
-        let mut items = self.sequence(a, context)?;
-        if self.type_of(a) != Type::NodeSet {
-            if items.iter().any(|item| matches!(item, Item::Atomic(_))) {
-                return Err(Failure::dynamic(NO_NODES.0, "a path goes on from an atomic value"));
-            }
-            items = nodes_of(&items).map_or(items, |nodes| of_nodes(&nodes));
+        let items = self.sequence(a, context)?;
+        if self.type_of(a) != Type::NodeSet && items.iter().any(|item| matches!(item, Item::Atomic(_))) {
+            return Err(Failure::dynamic(NO_NODES.0, "a path goes on from an atomic value"));
         }
         let values = self.map(&items, b)?;
         let atomic = values.iter().filter(|item| matches!(item, Item::Atomic(_))).count();
