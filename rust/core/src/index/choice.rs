@@ -107,12 +107,13 @@ impl SegmentBuilder {
         let best = useful.min_by_key(|(_, access)| {
             let (kind, inexact, names) = access.rank();
             // An equality with few constants selects less than a substring with many.
-            (kind.max(1), inexact, Reverse(self.distinct_constants(access, rows)), kind, access.follows, names)
+            let distinct = self.distinct_constants(access, rows).min().unwrap_or(0);
+            (kind.max(1), inexact, Reverse(distinct), kind, access.follows, names)
         });
         let Some((best, _)) = best else { return Choice { asked, ..nothing } };
         // Few rows are verified where many would be looked up, and one constant for all rows selects none of them.
         let is_looked_up = offered.iter().any(|access| {
-            let is_selective = rows.len() < MIN_SAMPLE || self.distinct_constants(access, rows) != 1;
+            let is_selective = self.distinct_constants(access, rows).any(|count| count != 1);
             let is_alone = access.atoms.iter().any(|atom| has_own_constants(&query, atom) && !is_useful(atom));
             access.atoms.iter().all(|atom| atom.test.is_looked_up()) && is_selective && !is_alone
         });
@@ -157,9 +158,9 @@ impl SegmentBuilder {
         }
     }
 
-    /// Distinct constants of the least selective equality or substring among some of the rows; 0 for anything else.
-    fn distinct_constants(&self, access: &Access, rows: &[u32]) -> usize {
-        let distinct = |atom: &&Atom| match atom.test {
+    /// Distinct constants of each equality or substring among some of the rows; 0 for anything else.
+    fn distinct_constants(&self, access: &Access, rows: &[u32]) -> impl Iterator<Item = usize> {
+        let distinct = move |atom: &&Atom| match atom.test {
             _ if rows.len() < MIN_SAMPLE => 0,
             AtomTest::StringEqual(slot)
             | AtomTest::NumberEqual(slot)
@@ -171,7 +172,7 @@ impl SegmentBuilder {
             }
             _ => 0,
         };
-        access.atoms.iter().map(distinct).min().unwrap_or(0)
+        access.atoms.iter().map(distinct)
     }
 }
 

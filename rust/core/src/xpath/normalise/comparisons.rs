@@ -90,6 +90,10 @@ impl Normaliser<'_> {
                 is_ranked.then(|| self.age(is_general, op, a, b).or_else(|| self.age(is_general, op.mirrored(), b, a)));
             return aged.flatten();
         }
+        let (a, b) = match is_general {
+            true => (self.node_set(a).unwrap_or(a), self.written_out(b).unwrap_or(b)),
+            false => (a, b),
+        };
         let old = |this: &mut Self, a: ExprId, b: ExprId| {
             let id = this.builder.expr(Expr::Compare(op, a, b));
             Some(this.rewritten(id, wanted))
@@ -108,6 +112,8 @@ impl Normaliser<'_> {
                 old(self, string, b)
             }
             (_, Expr::StringConstant(_)) => {
+                // With one item at most, `eq` and `=` have the same effective boolean value.
+                let is_general = is_general || matches!(self.expr(a), Expr::Cast(..));
                 let compared = if is_general { Expr::General(op, a, b) } else { Expr::Value(op, a, b) };
                 let id = self.add(id, compared);
                 Some(self.as_it_is(id, wanted))

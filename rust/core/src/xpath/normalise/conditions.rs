@@ -128,6 +128,9 @@ impl Normaliser<'_> {
         if let Some(held) = self.constant_truth(id) {
             return Truth::from(held == wanted);
         }
+        if let Some((nodes, are_wanted)) = self.asked_nodes(id) {
+            return self.rewritten(nodes, wanted == are_wanted);
+        }
         let rewritten = match self.expr(id) {
             Expr::Union(a, b) if !self.may_be_unknown(id) => {
                 let mut junction = Junction::new(wanted);
@@ -149,6 +152,18 @@ impl Normaliser<'_> {
             _ => None,
         };
         rewritten.unwrap_or_else(|| self.as_it_is(id, wanted))
+    }
+
+    /// If a condition that is no node-set only asks whether one has nodes: that, and what the condition is if it has.
+    fn asked_nodes(&mut self, id: ExprId) -> Option<(ExprId, bool)> {
+        use Function::{Count, Empty, Exists, Head};
+        match self.expr(id) {
+            Expr::Call(function @ Count, list) | Expr::Apply(function @ (Count | Empty | Exists | Head), list) => {
+                Some((self.node_set(self.members(list)[0])?, function != Empty))
+            }
+            _ if self.kind(id).is_sequence() => Some((self.node_set(id)?, true)),
+            _ => None,
+        }
     }
 
     /// Where a leaf, or its negation, is true.

@@ -39,7 +39,7 @@ impl Normaliser<'_> {
     }
 
     /// Reads the value of a constant expression; none if it is not constant, fails or costs too much.
-    fn evaluated<T>(&mut self, id: ExprId, read: impl FnOnce(&[Item<'_>]) -> Option<T>) -> Option<T> {
+    pub(super) fn evaluated<T>(&mut self, id: ExprId, read: impl FnOnce(&[Item<'_>]) -> Option<T>) -> Option<T> {
         if !self.is_constant(id) {
             return None;
         }

@@ -9,6 +9,7 @@ mod comparisons;
 mod conditions;
 mod constants;
 mod paths;
+mod sets;
 mod texts;
 mod variables;
 
@@ -221,9 +222,11 @@ impl Normaliser<'_> {
             }
             _ => {}
         }
-        let id = self.rebuilt(id, &mut |this, child, role| match role {
-            Role::Predicate => this.predicate(child),
-            _ => Some(this.value(child)),
+        // That the items are nodes was not known where a variable stood for them.
+        let are_nodes = matches!(self.expr(id), Expr::Filter(a, _) | Expr::Each(a, _) | Expr::Map(a, _) if self.kind(a) == Type::NodeSet);
+        let id = self.rebuilt(id, &mut |this, child, role| {
+            let child = if are_nodes && role != Role::Operand { this.at_node(child) } else { child };
+            if role == Role::Predicate { this.predicate(child) } else { Some(this.value(child)) }
         });
         let id = self.distributed(id);
         self.folded(id)

@@ -23,7 +23,10 @@ impl Normaliser<'_> {
                 Expr::Literal(..) => Some(self.number(value).unwrap_or(value)),
                 // Without its variables it may turn out to be no number.
                 _ if !matches!(self.kind(value), Type::Number | Type::Any) => self.predicate(value),
-                _ => Some(value),
+                Expr::Apply(Function::Head, list) => {
+                    self.node_set(self.members(list)[0]).map_or(Some(value), |nodes| self.predicate(nodes))
+                }
+                _ => self.node_set(value).map_or(Some(value), |nodes| self.predicate(nodes)),
             };
         }
         match self.condition(id, true) {

@@ -53,6 +53,11 @@ fn xpath3_becomes_xpath_where_they_agree() {
         ("/a[if (b) then c else empty(d)]", "/a[b and c or not(b) and not(d)]"),
         ("/a/(b | c)[d]", "/a/b[d] or /a/c[d]"),
         ("/a/b[2]", "/a/b[2]"),
+        ("for $b in //b return $b/c", "//b/c"),
+        ("let $b := //b return $b[. = 'x']", "//b[. = 'x']"),
+        ("/a[exists((b, c)[d])][head(e ! f)]", "/a[b[d] or c[d]][e/f]"),
+        ("/a[some $x in (b, c) satisfies $x = 'x']", "/a[b[. = 'x'] or c[. = 'x']]"),
+        ("/a[k = tokenize('x y')]", "/a[k = 'x' or k = 'y']"),
     ] {
         assert_eq!(normal(written, Dialect::XPath3).0, expected, "{written}");
     }

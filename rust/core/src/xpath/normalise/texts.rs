@@ -2,7 +2,7 @@
 
 use super::conditions::Junction;
 use super::{Normaliser, Truth};
-use crate::library::{regex, text};
+use crate::library::{AtomicType, regex, text};
 use crate::xpath::ast::{Expr, ExprId, Function, Type};
 
 impl Normaliser<'_> {
@@ -19,11 +19,27 @@ impl Normaliser<'_> {
         if !matches!(self.expr(constant), Expr::StringConstant(_)) {
             return None;
         }
+        // These functions take the empty sequence for the empty string.
+        let subject = match self.expr(subject) {
+            Expr::Cast(AtomicType::String, true, nodes) if self.kind(nodes) == Type::NodeSet => self.one_string(nodes),
+            _ => subject,
+        };
         match function {
             Function::ContainsWords => self.words(subject, constant, wanted),
             _ if !self.kind(subject).is_text() => None,
             Function::Contains | Function::StartsWith | Function::EndsWith => {
                 Some(self.substring(id, function, subject, constant, wanted))
+            }
+            Function::ContainsToken if wanted => {
+                let token = self.text(constant)?;
+                let token = self.builder.string(token.trim_matches([' ', '\t', '\n', '\r']));
+                if self.kind(subject) == Type::NodeSet {
+                    let node = self.builder.context_node();
+                    let test = self.builder.call(Function::Contains, &[node, token]);
+                    return self.hinted_at(subject, test, id);
+                }
+                let hint = self.builder.call(Function::Contains, &[subject, token]);
+                Some(self.hinted(Truth::Where(hint), id))
             }
             Function::Matches if wanted => {
                 let flags = rest.first().map_or(Some("".into()), |flags| self.text(*flags))?;

@@ -2,7 +2,7 @@
 
 use super::conditions::Junction;
 use super::{Normaliser, Role, Truth};
-use crate::xpath::ast::{Expr, ExprId, Type};
+use crate::xpath::ast::{CompareOp, Expr, ExprId};
 
 /// A value of more cells is inlined only where it is used once.
 const SMALL: usize = 24;
@@ -67,7 +67,8 @@ impl Normaliser<'_> {
         wanted: bool,
     ) -> Option<Truth> {
         let value = self.value(value);
-        if let Expr::Sequence(members) = self.expr(value) {
+        let nodes = self.node_set(value);
+        if let (None, Expr::Sequence(members)) = (nodes, self.expr(value)) {
             let members = self.members(members);
             if members.len() > MAX_MEMBERS || members.iter().any(|member| self.atom(*member, |_| Some(())).is_none()) {
                 return None;
@@ -79,18 +80,33 @@ impl Normaliser<'_> {
             }
             return Some(self.joined(junction));
         }
-        let facts = self.query().facts(body);
-        if self.kind(value) != Type::NodeSet || facts.uses_context() || facts.uses_position() {
-            return None;
-        }
-        let node = self.builder.context_node();
-        let (body, _) = self.substituted(slot, node, body)?;
-        let body = self.value(body);
+        let Some(nodes) = nodes else {
+            // `some $w in tokenize(.) satisfies $w eq 'x'` is `tokenize(.) = 'x'`.
+            let (Expr::General(CompareOp::Equal, a, b) | Expr::Value(CompareOp::Equal, a, b)) = self.expr(body) else {
+                return None;
+            };
+            let is_search = self.expr(a) == Expr::Variable(slot) && matches!(self.expr(b), Expr::StringConstant(_));
+            let search = (is_some && wanted && is_search).then_some(Expr::General(CompareOp::Equal, value, b))?;
+            let search = self.builder.expr(search);
+            return Some(self.rewritten(search, true));
+        };
+        let body = self.at_each_node(slot, body)?;
         // That no node decides it is enough only if the body is known for each.
         if is_some != wanted && (self.may_be_unknown(body) || self.kind(body).is_sequence()) {
             return None;
         }
         let decides = self.condition(body, is_some);
-        Some(self.some_node(value, decides, is_some == wanted))
+        Some(self.some_node(nodes, decides, is_some == wanted))
+    }
+
+    /// The normal body of a loop over nodes with the context node for its variable, if it has no focus of its own.
+    pub(super) fn at_each_node(&mut self, slot: u32, body: ExprId) -> Option<ExprId> {
+        let facts = self.query().facts(body);
+        if facts.uses_context() || facts.uses_position() {
+            return None;
+        }
+        let node = self.builder.context_node();
+        let (body, _) = self.substituted(slot, node, body)?;
+        Some(self.value(body))
     }
 }
