@@ -22,7 +22,7 @@ class Case:
     queries: Iterable[str]
     """One subscription each."""
     document: str
-    language: Literal["xpath", "xquery", "xscl"] = "xpath"
+    language: Literal["xpath", "xpath3", "xquery", "xscl"] = "xpath"
     way: Literal["match", "nodes", "groups", "publish"] = "match"
     """How the document is given to the broker."""
     refused: bool = False
@@ -213,6 +213,80 @@ def many_nodes() -> Case:
 def selected_text() -> Case:
     """Each element around a long text is selected with its text."""
     return Case(("//e",), _nested(1_000, "x" * 2_000_000), way="nodes")
+
+
+# Filters of XPath 3.1
+
+
+def _doubled(first: str, twice: str, test: str) -> str:
+    """Sixty variables, each made of the one before; `#` stands for that one."""
+    lets = "".join(f", $v{i + 1} := {twice.replace('#', f'$v{i}')}" for i in range(60))
+    return f"let $v0 := {first}{lets} return {test.replace('#', '$v60')}"
+
+
+@_case
+def deepest_expressions() -> Case:
+    """Each construct is nested as deeply as the limits allow; many of them double when they are rewritten."""
+    levels = {
+        "a[#]": 199, "not(#)": 199, "if (#) then a else b": 99, "if (b) then a else #": 198, "# => lower-case()": 199,
+        "# ! .": 199, "#/(a | .)": 98, "(a | b)[#]": 99, "(#, a)": 199, "let $a := # return ($a or $a)": 190,
+        "for $a in a return #": 199, "xs:string(#)": 199, "(#) = true()": 99, "a and (b or #)": 66, "# except b": 199,
+    }  # fmt: skip
+    parts = ((*template.split("#"), count) for template, count in levels.items())
+    return Case(
+        (before * count + "a" + after * count for before, after, count in parts), _nested(250, "x", "a"), "xpath3"
+    )
+
+
+@_case
+def doubled_values() -> Case:
+    """Texts and sequences that double with each variable, of the document and of constants."""
+    queries = (
+        _doubled("string(/)", "concat(#, #)", "# = 'x'"),
+        _doubled("'ab'", "# || #", "/a = #"),
+        _doubled("1", "(#, #)", "count(#) = /a"),
+    )
+    return Case(queries, "<a>1</a>", "xpath3")
+
+
+@_case
+def nested_loops() -> Case:
+    """Loops within loops, over nodes and over constants."""
+    loops = ", ".join(f"$v{i} in //a" for i in range(8))
+    queries = (
+        f"count(for {loops} return 1) = 0",
+        f"some {loops} satisfies $v0 = $v7/@k",
+        "some $a in (1, 2, 3) satisfies " * 100 + "/r/@k = $a",
+    )
+    return Case(queries, f"<r>{'<a/>' * 100}</r>", "xpath3")
+
+
+@_case
+def long_ranges() -> Case:
+    """Ranges that no memory holds, and some that it does."""
+    queries = (
+        "count(1 to 9000000000000000000) > /a",
+        "/a = (2 to 2000000000)",
+        "(1 to 1000000) = (2000000 to 3000000)",
+        "count(distinct-values(1 to 3000000)) = /a",
+        "string-join((1 to 10000000) ! string(/)) = 'x'",
+    )
+    return Case(queries, "<a>1</a>", "xpath3")
+
+
+@_case
+def backtracking_patterns() -> Case:
+    """Patterns that take a backtracking matcher exponential time."""
+    patterns = ("^(x+)+$", "(x|xx)*y$", "^(x*)*$", "(" * 60 + "x" + ")*" * 60 + "y$")
+    return Case((f"matches(/a, '{pattern}')" for pattern in patterns), f"<a>{'x' * 5_000}yz</a>", "xpath3")
+
+
+@_case
+def growing_replacements() -> Case:
+    """Each replacement makes the text eight times as long, and patterns come from the document."""
+    replaced = "replace(" * 100 + "/r/a[1]" + ", 'x', 'xxxxxxxx')" * 100
+    elements = "".join(f"<a p='(x{{90}}){{90}}{i}'>{'x' * 1_000}</a>" for i in range(2_000))
+    return Case((f"{replaced} = 'y'", "//a[matches(., @p)]"), f"<r>{elements}</r>", "xpath3")
 
 
 # Transformations

@@ -47,8 +47,10 @@ def _broker(case: Case) -> Broker:
     queries = list(case.queries)
     ids = [f"{number}" for number in range(len(queries))]
     languages = [case.language] * len(queries)
-    broker.register_many(pa.table({"subscription_id": ids, "query": queries, "language": languages}))
-    plain = {"xpath": "/*", "xquery": "<found>{count(/*)}</found>", "xscl": "/*->x"}[case.language]
+    report = broker.register_many(pa.table({"subscription_id": ids, "query": queries, "language": languages}))
+    if report.refused:
+        raise RuntimeError(str(report.refused[0]))
+    plain = {"xquery": "<found>{count(/*)}</found>", "xscl": "/*->x"}.get(case.language, "/*")
     broker.register(PLAIN, plain, language=case.language)
     return broker
 

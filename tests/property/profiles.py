@@ -6,6 +6,7 @@
 import os
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import HealthCheck, settings
 
 
@@ -32,3 +33,10 @@ property_settings = settings(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.filter_too_much],
 )
+
+
+def rounds(quick: int, soak: int) -> pytest.MarkDecorator:
+    """Gives a test its parameter `count` twice: a small one, and a large one with the mark `soak`."""
+    return pytest.mark.parametrize(
+        "count", [quick, pytest.param(soak, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])]
+    )
