@@ -11,6 +11,8 @@ from itertools import product
 from random import Random
 from typing import Literal
 
+from sardonyx import Broker
+
 PLAIN = "plain"
 """The id of a subscription that every document satisfies and that costs nothing: it must always be answered."""
 
@@ -224,18 +226,24 @@ def _doubled(first: str, twice: str, test: str) -> str:
     return f"let $v0 := {first}{lets} return {test.replace('#', '$v60')}"
 
 
+def _deepest(template: str) -> str:
+    """A template within itself, at `#`, as often as it is accepted."""
+    before, after = template.split("#")
+    queries = [before * count + "a" + after * count for count in range(300, 0, -1)]
+    broker = Broker()
+    broker.register_many({"id": str(at), "query": one, "language": "xpath3"} for at, one in enumerate(queries))
+    return queries[min(map(int, broker))]
+
+
 @_case
 def deepest_expressions() -> Case:
     """Each construct is nested as deeply as the limits allow; many of them double when they are rewritten."""
-    levels = {
-        "a[#]": 199, "not(#)": 199, "if (#) then a else b": 99, "if (b) then a else #": 198, "# => lower-case()": 199,
-        "# ! .": 199, "#/(a | .)": 98, "(a | b)[#]": 99, "(#, a)": 199, "let $a := # return ($a or $a)": 190,
-        "for $a in a return #": 199, "xs:string(#)": 199, "(#) = true()": 99, "a and (b or #)": 66, "# except b": 199,
-    }  # fmt: skip
-    parts = ((*template.split("#"), count) for template, count in levels.items())
-    return Case(
-        (before * count + "a" + after * count for before, after, count in parts), _nested(250, "x", "a"), "xpath3"
-    )
+    templates = (
+        "a[#]", "not(#)", "if (#) then a else b", "if (b) then a else #", "# => lower-case()", "# ! .", "#/(a | .)",
+        "(a | b)[#]", "(#, a)", "let $a := # return ($a or $a)", "for $a in a return #", "xs:string(#)", "(#) = true()",
+        "a and (b or #)", "# except b",
+    )  # fmt: skip
+    return Case(map(_deepest, templates), _nested(250, "x", "a"), "xpath3")
 
 
 @_case

@@ -12,7 +12,7 @@ MEGABYTES = 1_000
 WITHIN_BUDGET = {
     "unequal", "positions", "long_constants", "nested_text", "nested_text_patterns", "nested_numbers",
     "different_names", "unknown_names", "chains", "many_values", "many_nodes", "copied_groups", "transformed_nodes",
-    "transformed_chains", "sorted_texts", "crowd", "deepest_expressions", "backtracking_patterns",
+    "transformed_chains", "sorted_texts", "crowd", "deepest_expressions", "backtracking_patterns", "whole_text",
 }  # fmt: skip
 
 

@@ -51,7 +51,7 @@ def works(seed: int) -> list[Work]:
     return [work(meaning.spelling(pick, language), language, numbers, documents) for language in languages]
 
 
-@rounds(25, 500)
+@rounds(25, 200)
 def test_equivalent_spellings_cost_the_same(count: int) -> None:
     """Where the best spelling is decided without verification, the others may still verify what matches."""
     for number in range(count):

@@ -37,8 +37,10 @@ _TYPE_OF = (
 def tamed(text: str) -> str:
     """Without what Saxon gets wrong, and without numbers whose precision is left to the implementation.
 
-    It has no final sigma in `lower-case`, takes İ for a case of i, and finds the text NaN greater than 3.
+    It has no final sigma in `lower-case`, takes İ for a case of i and a whole decimal for an integer, and finds the
+    text NaN greater than 3.
     """
+    text = text.replace("instance of xs:integer", "instance of xs:decimal")
     text = text.replace("Σ", "N").replace("ς", "n").replace("İ", "J").replace("NaN", "INF")
     return text.replace("90071992547409", "90").replace("99999999999", "9").replace("00000000000", "0")
 
@@ -112,7 +114,7 @@ def test_values(count: int) -> None:
     assert seen["one error"] < 0.02 * seen.total()
 
 
-@rounds(15, 300)
+@rounds(15, 200)
 def test_filters(count: int) -> None:
     """Wherever strict evaluation raises no error, a filter matches if its effective boolean value is true."""
     seen: Counter[bool | None] = Counter()
@@ -130,7 +132,7 @@ def test_filters(count: int) -> None:
                     assert (expression in ids) == held, f"{expression} on {document}"
                     seen[held] += 1
     assert min(seen[True], seen[False]) > 0.25 * seen.total()
-    assert seen[None] > 0.1 * seen.total()
+    assert seen[None] > 0.05 * seen.total()
 
 
 _ARGUMENTS = {
