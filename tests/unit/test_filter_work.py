@@ -1,8 +1,11 @@
 """Filters as people write them: how many rows a document is compared with, and what registration and `explain` say."""
 
+from datetime import UTC, datetime
+
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, Document
+from sardonyx.errors import SubscriptionError
 
 
 def registered(form, count, language="xpath"):
@@ -54,6 +57,7 @@ def test_translate_with_the_letters_of_each_word_is_looked_up():
         ("//a[k eq 'v{n}']", "xpath3"),
         ("//a[k = ('u{n}', 'v{n}')]", "xpath3"),
         ("//a[some $k in k satisfies $k = 'v{n}']", "xpath3"),
+        ("//a[sx:contains-words(k, ('u{n}', 'v{n}'))]", "xpath3"),
         ("//a[tokenize(t, ' ') = '{n}.']", "xpath3"),
     ],
 )
@@ -93,3 +97,70 @@ def test_explain_shows_the_error_that_made_a_condition_unknown(condition):
     explanation = broker.explain("0", "<a><b>x</b></a>")
     assert not explanation.matched
     assert 'FORG0001: "x" is no xs:decimal' in str(explanation)
+
+
+@pytest.mark.parametrize(
+    ("condition", "advice"),
+    [
+        ("xs:dateTime(t) > current-dateTime() - 2", "always an error"),
+        ("xs:dateTime(t) > current-dateTime() - 'P2D'", "always an error"),
+        ("xs:dateTime(t) > current-date() - xs:dayTimeDuration('P2D')", "always an error"),
+        ("xs:dateTime(t) > '2026-01-01T00:00:00Z'", "always an error"),
+        ("t gt xs:date('2026-01-01')", "always an error"),
+        ("xs:decimal(t) = '10.30'", "always an error"),
+        ("t = ('a' | 'b')", "`|` takes nodes"),
+        ("contains(lower-case(t), 'Python')", 'write "python"'),
+        ("'python' = upper-case(t)", 'write "PYTHON"'),
+        ("sx:contains-words(t, ('rust', 'C++'))", "ignores"),
+        ("t[0]", "positions are 1, 2"),
+    ],
+)
+def test_a_condition_that_cannot_hold_gets_a_warning(condition, advice):
+    (warning,) = registered(f"/a[{condition}]", 1, "xpath3")[1]
+    assert advice in warning
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "t > xs:date('2026-01-01')",
+        "t eq 'x' and t = 5 and t = true()",
+        "xs:date(t) - xs:date(u) > xs:dayTimeDuration('P1D') * 2",
+        "t * xs:yearMonthDuration('P1M') = xs:duration('P1Y')",
+        "xs:decimal(t) div 3 = count(u) and lower-case(t) = 'é'",
+    ],
+)
+def test_types_that_fit_get_none(condition):
+    assert registered(f"/a[{condition}]", 1, "xpath3")[1] == ()
+
+
+@pytest.mark.parametrize("matcher", ["inverted", "xpush", "naive"])
+def test_word_search_takes_any_of_several_phrases(matcher):
+    broker = Broker(matcher=matcher)
+    broker.register("any", "/a[sx:contains-words(t, ('rust', 'new york'))]", language="xpath3")
+    broker.register("none", "/a[not(sx:contains-words(t, ('rust', 'new york')))]", language="xpath3")
+    broker.register("own", "/a[sx:contains-words(t, k)]", language="xpath3")
+    assert broker.match("<a><t>x</t><t>In New York</t><k>y</k><k>york</k></a>") == ["any", "own"]
+    assert broker.match("<a><t>trusty york</t></a>") == ["none"]
+
+
+def test_the_age_of_the_context_node_is_looked_up():
+    broker, warnings = registered("//node()[. < current-date() - xs:dayTimeDuration('P{n}D')]", 200, "xpath3")
+    document = Document(
+        "d", "<a><b k='1'>2026-05-01</b>x<!--2020-01-01--></a>", arrival=datetime(2026, 5, 4, tzinfo=UTC)
+    )
+    assert (matches(broker, document), warnings) == ([0, 1, 2], ())
+
+
+@pytest.mark.parametrize(
+    ("query", "advice"),
+    [("/a[matches(t, '\bword\b')]", "XPath has no \\\\b"), ("/a[t = ('x', 'y')]", "`or` for values")],
+)
+def test_refusals_say_what_to_write(query, advice):
+    with pytest.raises(SubscriptionError, match=advice):
+        Broker().register("s", query)
+
+
+def test_a_failed_cast_of_an_rss_date_names_the_function_that_reads_it():
+    broker, _ = registered("/a[xs:dateTime(t) < current-dateTime()]", 1, "xpath3")
+    assert "parse-ietf-date()" in str(broker.explain("0", "<a><t>Mon, 04 May 2026 13:30:00 +0200</t></a>"))

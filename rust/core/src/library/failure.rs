@@ -50,7 +50,18 @@ pub(super) fn quoted(text: &str) -> String {
 /// The error of a text that is no value of a type.
 #[cold]
 pub(super) fn not_castable(text: &str, wanted: &str) -> Failure {
-    Failure::dynamic("FORG0001", format!("{} is no {wanted}", quoted(text)))
+    let advice = match wanted {
+        "xs:date" | "xs:dateTime" if text.trim_start().get(3..5) == Some(", ") => {
+            "; parse-ietf-date() reads such dates"
+        }
+        "xs:date" => " such as 2026-05-04",
+        "xs:time" => " such as 13:30:00",
+        "xs:dateTime" => " such as 2026-05-04T13:30:00Z",
+        "xs:duration" | "xs:dayTimeDuration" => " such as P2D or PT1H30M",
+        "xs:yearMonthDuration" => " such as P1Y6M",
+        _ => "",
+    };
+    Failure::dynamic("FORG0001", format!("{} is no {wanted}{advice}", quoted(text)))
 }
 
 /// Counts work in units: a node visited, a value compared, 16 bytes of text read or 2 written.

@@ -10,6 +10,7 @@ pub mod evaluate;
 mod lexer;
 pub(crate) mod lists;
 pub mod misleading;
+mod mistyped;
 pub mod never;
 pub mod normalise;
 pub mod parser;

@@ -215,6 +215,11 @@ impl<'q> Judge<'q> {
             let position = match query.expr(predicate) {
                 Expr::Compare(CompareOp::Equal, a, b) if query.call(a) == Some(Function::Position) => self.constant(b),
                 Expr::NumberConstant(_) => self.constant(predicate),
+                Expr::Literal(_, slot) => {
+                    self.looked.set(true);
+                    let ConstantRef::String(text) = self.printer.constants[slot as usize] else { continue };
+                    text.parse().ok().map(ConstantRef::Number)
+                }
                 _ => None,
             };
             if let Some(ConstantRef::Number(position)) = position {

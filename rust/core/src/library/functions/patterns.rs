@@ -1,6 +1,6 @@
 //! Functions that search: regular expressions (§5.6) and words.
 
-use super::arguments::Call;
+use super::arguments::{Call, into_text};
 use crate::library::text::{SPACES, words};
 use crate::library::{Atomic, Item, KEEPING, Outcome, Sequence, regex};
 
@@ -39,16 +39,24 @@ impl<'a> Call<'a, '_, '_> {
     }
 
     pub(super) fn contains_words(&mut self) -> Outcome<bool> {
-        let phrase = self.text(1)?;
-        let phrase = self.map(&phrase, words)?;
-        if phrase.is_empty() {
+        let mut phrases = Vec::new();
+        for at in 0..self.items(1).len() {
+            let phrase = into_text(self.value_at(1, at)?)?;
+            self.meter().charge(KEEPING)?;
+            phrases.push(self.map(&phrase, words)?);
+        }
+        phrases.retain(|phrase| !phrase.is_empty());
+        if phrases.is_empty() {
             return Ok(false);
         }
         for at in 0..self.items(0).len() {
             let text = self.value_at(0, at)?.to_text();
             let text = self.map(&text, words)?;
-            if self.find(&text, &phrase)?.is_some() {
-                return Ok(true);
+            for phrase in &phrases {
+                self.meter().charge(1)?;
+                if self.find(&text, phrase)?.is_some() {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)

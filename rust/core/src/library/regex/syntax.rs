@@ -99,6 +99,8 @@ impl Node {
     }
 }
 
+const NO_WORD_BOUNDARY: &str = "XPath has no \\b; write (^|\\W) and (\\W|$), or use sx:contains-words";
+
 /// A parsed pattern.
 #[derive(Debug)]
 pub(super) struct Pattern {
@@ -119,6 +121,11 @@ impl Pattern {
         };
         if pattern.len() > 4 * MOST_INSTRUCTIONS {
             return Err(too_large());
+        }
+        if pattern.contains('\u{8}') {
+            let message =
+                format!("the pattern {} has a backspace, which no document has: {NO_WORD_BOUNDARY}", quoted(pattern));
+            return Err(Failure::dynamic("FORX0002", message));
         }
         let root = if flags.literal && !pattern.is_empty() {
             Node::Literal(pattern.into())
@@ -297,7 +304,7 @@ impl Parser<'_> {
                     self.error("back-references are not supported, since they can not be matched in linear time")
                 );
             }
-            'b' => return Err(self.error("XPath has no \\b; write (^|\\W) and (\\W|$), or use sx:contains-words")),
+            'b' => return Err(self.error(NO_WORD_BOUNDARY)),
             _ => return Err(self.error(&format!("\\{letter} is no escape in XPath"))),
         };
         Ok(Escape::Property(property, letter.is_ascii_uppercase()))

@@ -86,8 +86,8 @@ impl Normaliser<'_> {
         let (op, a, b) = if self.is_constant(a) { (op.mirrored(), b, a) } else { (op, a, b) };
         if !self.is_constant(b) {
             let is_ranked = wanted && op != CompareOp::NotEqual;
-            let aged =
-                is_ranked.then(|| self.age(is_general, op, a, b).or_else(|| self.age(is_general, op.mirrored(), b, a)));
+            let aged = is_ranked
+                .then(|| self.age(id, is_general, op, a, b).or_else(|| self.age(id, is_general, op.mirrored(), b, a)));
             return aged.flatten();
         }
         let (a, b) = match is_general {
@@ -230,7 +230,7 @@ impl Normaliser<'_> {
     }
 
     /// `x > current-dateTime() - D` as `x - current-dateTime() > -D`, whose left side all subscriptions share.
-    fn age(&mut self, is_general: bool, op: CompareOp, a: ExprId, b: ExprId) -> Option<Truth> {
+    fn age(&mut self, id: ExprId, is_general: bool, op: CompareOp, a: ExprId, b: ExprId) -> Option<Truth> {
         let ((moment, later), (now, shift)) = (self.shifted(a), self.shifted(b));
         let to = match self.query().call(now)? {
             Function::CurrentDateTime => AtomicType::DateTime,
@@ -245,13 +245,14 @@ impl Normaliser<'_> {
         if self.is_moment(moment) {
             return Some(test(self, moment));
         }
-        if !is_general || moment != a || self.kind(a) != Type::NodeSet || !self.are_untyped(a) {
+        if !is_general || moment != a || self.kind(a) != Type::NodeSet {
             return None;
         }
         let node = self.builder.context_node();
         let moment = self.builder.expr(Expr::Cast(to, true, node));
         let test = test(self, moment);
-        Some(self.some_node(a, test, true))
+        let found = self.some_node(a, test, true);
+        Some(if self.are_untyped(a) { found } else { self.hinted(found, id) })
     }
 
     /// Whether a path leads to elements, attributes or texts: the value of a comment is a string.

@@ -16,6 +16,13 @@ impl Normaliser<'_> {
     ) -> Option<Truth> {
         let [subject, constant, rest @ ..] = arguments else { return None };
         let (subject, constant) = (*subject, *constant);
+        if let (Function::ContainsWords, Expr::Sequence(phrases)) = (function, self.expr(constant)) {
+            let mut junction = Junction::new(wanted);
+            for phrase in Some(self.members(phrases)).filter(|phrases| !phrases.is_empty())? {
+                junction.push(self.words(subject, phrase, wanted)?);
+            }
+            return Some(self.joined(junction));
+        }
         if !matches!(self.expr(constant), Expr::StringConstant(_)) {
             return None;
         }

@@ -28,7 +28,8 @@ impl Parsing<'_> {
                 }
                 let part = self.expression()?;
                 if self.token == Token::Comma {
-                    return Err(self.error(XPathErrorKind::NotXPath1, "a sequence `(a, b)` is XPath 2.0; use `a | b`"));
+                    let message = "a sequence `(a, b)` is XPath 2.0; use `a | b` for nodes, and `or` for values";
+                    return Err(self.error(XPathErrorKind::NotXPath1, message));
                 }
                 self.expect(Token::Close, "an operator or `)`")?;
                 Ok(part)
