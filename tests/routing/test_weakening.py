@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from dataclasses import replace
+from datetime import UTC, datetime
 
 import pyarrow as pa
 import pytest
@@ -149,3 +150,14 @@ def test_the_arrival_is_the_first_record_s_time_and_travels_in_a_header() -> Non
     assert found == [modern.NOON, modern.NOON, modern.NOON + modern.HOUR]
     _, (letter,) = arrivals([Received(b"1", b"<m/>", [("arrival-time", b"noon")], 0, 0, sent_us)], "a", {})
     assert b"its header arrival-time is 'noon'" in letter.value
+
+
+def test_a_record_without_a_timestamp_arrives_when_it_is_read() -> None:
+    before = datetime.now(UTC)
+    (first,), _ = arrivals([Received(b"1", b"<m/>", None, 0, 0, -1000)], "a", {})
+    assert before <= first.document.arrival == first.document.timestamp <= datetime.now(UTC)
+
+
+def test_a_literal_uri_is_not_announced_as_a_wildcard() -> None:
+    plain, _ = filters_of(announced(Subscription("s", "not(/Q{u*}a)", language="xpath3")))
+    assert naive(plain).match('<a xmlns="uv"/>') == ["s"]

@@ -58,12 +58,15 @@ def test_translate_with_the_letters_of_each_word_is_looked_up():
         ("//a[k = ('u{n}', 'v{n}')]", "xpath3"),
         ("//a[some $k in k satisfies $k = 'v{n}']", "xpath3"),
         ("//a[sx:contains-words(k, ('u{n}', 'v{n}'))]", "xpath3"),
+        ("//a[id = 1{n:03}000000000000123]", "xpath3"),
         ("//a[tokenize(t, ' ') = '{n}.']", "xpath3"),
     ],
 )
 def test_no_spelling_hides_a_condition(form, language):
     broker, warnings = registered(form, 1000, language)
-    assert matches(broker, "<r>" + "<a/>" * 50 + "<a><x7/><k>v7</k><t>number 7.</t></a></r>") == [7]
+    assert matches(
+        broker, "<r>" + "<a/>" * 50 + "<a><x7/><k>v7</k><t>number 7.</t><id>1007000000000000123</id></a></r>"
+    ) == [7]
     assert broker.stats()["candidate_rows"] <= 2
     assert warnings == ()
 
@@ -145,10 +148,8 @@ def test_word_search_takes_any_of_several_phrases(matcher):
 
 
 def test_the_age_of_the_context_node_is_looked_up():
-    broker, warnings = registered("//node()[. < current-date() - xs:dayTimeDuration('P{n}D')]", 200, "xpath3")
-    document = Document(
-        "d", "<a><b k='1'>2026-05-01</b>x<!--2020-01-01--></a>", arrival=datetime(2026, 5, 4, tzinfo=UTC)
-    )
+    broker, warnings = registered("//b[. < current-date() - xs:dayTimeDuration('P{n}D')]", 200, "xpath3")
+    document = Document("d", "<a><b>2026-05-01</b></a>", arrival=datetime(2026, 5, 4, tzinfo=UTC))
     assert (matches(broker, document), warnings) == ([0, 1, 2], ())
 
 

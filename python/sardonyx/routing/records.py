@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
@@ -56,7 +57,7 @@ class Received(NamedTuple):
     partition: int
     offset: int
     sent_us: int | None = None
-    """The record's own time, in microseconds since 1970."""
+    """The record's own time, in microseconds since 1970; negative if Kafka has none, and then the clock counts."""
     neighbour: str | None = None
     """Whose link it comes from; None: it was published here."""
 
@@ -95,6 +96,8 @@ def arrivals(
                 refused.append(dead_letter(name, "source", reason))
                 continue
             stream = stream or sources[source].get("stream")
+        if sent_us is not None and sent_us < 0:
+            sent_us = time.time_ns() // 1000
         times = []
         for header in ("timestamp", "arrival-time"):
             text = said.get(header)

@@ -304,10 +304,9 @@ def place_of(message: Message) -> tuple[str, int, int]:
 def received(message: Message, neighbour: str | None = None) -> Received:
     """A message as a record of `documents`, or of the link from `neighbour`."""
     _, partition, offset = place_of(message)
-    kind, sent_ms = message.timestamp()
+    _, sent_ms = message.timestamp()
     headers: Any = message.headers()
-    sent_us = sent_ms * 1000 if kind else None
-    return Received(message.key(), message.value(), headers, partition, offset, sent_us, neighbour)
+    return Received(message.key(), message.value(), headers, partition, offset, sent_ms * 1000, neighbour)
 
 
 def read_all(cluster: Mapping[str, Any], topic: str, group: str = "sardonyx") -> Iterator[tuple[bytes, bytes | None]]:

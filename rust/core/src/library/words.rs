@@ -53,14 +53,15 @@ fn role(found: char) -> Role {
     }
 }
 
-/// Thai, Lao, Myanmar, Khmer, Kana and Han.
+/// Thai, Lao, Myanmar, Khmer, Kana, Bopomofo and Han.
 fn is_unspaced(letter: char) -> bool {
     matches!(
         letter as u32,
         0xE00..=0xEFF
             | 0x1000..=0x109F
             | 0x1780..=0x17FF
-            | 0x3005..=0x30FF
+            | 0x3005..=0x312F
+            | 0x31A0..=0x31BF
             | 0x31F0..=0x9FFF
             | 0xF900..=0xFAFF
             | 0xFF66..=0xFF9D
@@ -191,6 +192,7 @@ mod tests {
             ("ΟΔΟΣ οδος", " οδοσ οδοσ "),
             ("İstanbul ﬁn Ａ１ Java™", " istanbul fin a1 java "),
             ("co\u{ad}op a\u{200b}b", " coop a b "),
+            ("ㄅㄆ", " ㄅ ㄆ "),
             ("東京でPython ｶﾞガ", " 東 京 で python ガ ガ "),
             ("서울 हिन्दी", " 서울 हिन्दी "),
         ] {

@@ -131,6 +131,10 @@ fn written(filters: &[QueryBuilder], symbols: &Symbols, limits: QueryLimits) -> 
         filters.iter().map(|filter| (whole(filter), &filter.constants[..])).collect();
     // A query may bind prefixes itself, so each namespace gets one of its own.
     let (texts, uris) = display::texts(&expressions, symbols)?;
+    // In a binding, a `*` at the end would be read as a wildcard.
+    if uris.iter().any(|uri| uri.ends_with('*')) {
+        return None;
+    }
     let query = any_of(&texts);
     let prefixes: Vec<String> = (1..=uris.len()).map(|number| format!("n{number}")).collect();
     let bound: Vec<(&str, &str)> = prefixes.iter().map(String::as_str).zip(uris.iter().map(String::as_str)).collect();

@@ -188,14 +188,17 @@ impl Normaliser<'_> {
 
     /// Where a comparison with a number, a date or a duration is true, by order keys.
     fn keyed(&mut self, id: ExprId, is_general: bool, op: CompareOp, a: ExprId, b: ExprId) -> Option<Truth> {
-        let (kind, constant) = self.atom(b, key::of_constant)?;
+        // The text of a node is a double, whichever number it is compared with.
+        let is_double = is_general && self.kind(a) == Type::NodeSet;
+        let (kind, constant) = self.atom(b, |value| match value {
+            Atomic::Integer(_) | Atomic::Decimal(_) if is_double => Some((KeyKind::Double, value.to_double().ok()?)),
+            _ => key::of_constant(value),
+        })?;
         // Durations of different types may be equal, but have no order.
         let is_duration = matches!(kind, KeyKind::DayTime | KeyKind::YearMonth);
         if is_duration && op != CompareOp::Equal && (self.has_months || kind == KeyKind::YearMonth) {
             return None;
         }
-        // The text of a node is a double, whichever number it is compared with.
-        let kind = if kind == KeyKind::Decimal && self.kind(a) == Type::NodeSet { KeyKind::Double } else { kind };
         match self.expr(a) {
             _ if self.is_one_item(a) || !is_general => {
                 let is_general = is_general && (self.kind(a) == Type::NodeSet || self.may_be_untyped(a));
@@ -243,7 +246,9 @@ impl Normaliser<'_> {
             this.key_comparison(Expr::Key(KeyKind::DayTime, false, age), op, shift - later)
         };
         if self.is_moment(moment) {
-            return Some(test(self, moment));
+            // The sum may overflow.
+            let found = test(self, moment);
+            return Some(if moment == a { found } else { self.hinted(found, id) });
         }
         if !is_general || moment != a || self.kind(a) != Type::NodeSet {
             return None;
