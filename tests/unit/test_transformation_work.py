@@ -2,7 +2,7 @@
 
 import pytest
 
-from sardonyx import _core
+from sardonyx import Broker, _core
 from tests.support.drivers import engine
 
 COUNT = 300
@@ -84,3 +84,19 @@ def test_a_text_is_put_in_lower_case_once() -> None:
     rows = [{"subscription_id": str(n), "query": query.format(n) + " return 1"} for n in range(COUNT)]
     text = " ".join(f"W{n}X" for n in range(COUNT)).ljust(10_000)
     assert len(engine.transformations(rows, cost_limit=600_000).transform(f"<item><text>{text}</text></item>")) == COUNT
+
+
+@pytest.mark.parametrize(
+    ("form", "is_reported"),
+    [
+        ("for $i in /r/(i|j) where $i/c = 'k{n}' return 1", True),
+        ("for $i in /r/i[contains-token(t, 'w{n}')] return 1", True),
+        ("for $i in /r/i where $i/c != 'k{n}' return 1", True),
+        ("for $i in /r/i where $i/c = 'k{n}' return 1", False),
+        ("for $i in /r/i where $i/c = 'k' return <x{n}/>", False),
+    ],
+)
+def test_many_plans_that_are_tried_one_by_one_are_reported(form: str, is_reported: bool) -> None:
+    rows = [{"id": str(n), "query": form.format(n=n), "language": "xquery"} for n in range(COUNT)]
+    warnings = Broker().register_many(rows).warnings
+    assert [f"{COUNT} queries have this form" in warning for warning in warnings] == [True] * is_reported

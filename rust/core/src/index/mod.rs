@@ -26,6 +26,7 @@ mod postings;
 mod rows;
 mod segment;
 mod templates;
+mod unindexed;
 mod zones;
 
 pub use builder::SegmentBuilder;
@@ -34,6 +35,7 @@ pub use compiler::{Compiled, Compiler, Dialect};
 pub use computed::{Computed, Finding};
 pub use error::IndexFormatError;
 pub use segment::{ANY_STREAM, Filter, Segment, Signature, View};
+pub use unindexed::{MANY_UNINDEXED, unindexed_warning};
 pub use zones::{ZONE_ROWS, Zones};
 
 use crate::population::{self, CapacityError, SnapshotSegment};

@@ -1,7 +1,7 @@
 //! What registering has to say of subscriptions that it accepts.
 
 use super::View;
-use crate::index::{Segment, Signature};
+use crate::index::{MANY_UNINDEXED, Segment, unindexed_warning};
 use crate::xpath::ast::{Cell, Query};
 use crate::xpath::display::Printer;
 use crate::xpath::misleading;
@@ -9,9 +9,6 @@ use crate::xpath::symbols::SymbolTable;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use std::hash::BuildHasher;
-
-/// So many queries of one form that are not looked up by their constants are worth a warning.
-const MANY_UNINDEXED: usize = 100;
 
 /// The form of a filter, whichever segment numbers its names.
 fn form(query: Query<'_>, symbols: &dyn SymbolTable, cells: &mut Vec<Cell>) -> u64 {
@@ -34,7 +31,7 @@ impl Segment {
         self.unindexed.get_or_init(|| {
             let (view, mut cells, mut forms) = (self.view(), Vec::new(), HashMap::default());
             for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
-                if is_unindexed(&signature) {
+                if signature.is_unindexed() {
                     let form = form(view.source(&signature), self.symbols(), &mut cells);
                     *forms.entry(form).or_default() += signature.rows.len();
                 }
@@ -42,10 +39,6 @@ impl Segment {
             forms
         })
     }
-}
-
-fn is_unindexed(signature: &Signature) -> bool {
-    signature.slots > 0 && !signature.is_looked_up
 }
 
 impl View {
@@ -70,7 +63,7 @@ impl View {
             if settled.contains(&(number, signature.number)) {
                 continue;
             }
-            if is_unindexed(&signature)
+            if signature.is_unindexed()
                 && let form = form(view.source(&signature), symbols, &mut cells)
                 && reported.insert(form)
             {
@@ -100,12 +93,6 @@ impl View {
     fn unindexed_warning(&self, form: u64) -> Option<String> {
         let count: usize =
             self.filters.segments.iter().filter_map(|part| part.segment.unindexed_forms().get(&form)).sum();
-        (count >= MANY_UNINDEXED).then(|| {
-            format!(
-                "{count} queries have this form, and none of its conditions can be looked up by its constant: they are \
-                 tried one by one on every document that has their paths. Add a condition that is indexed, such as =, \
-                 contains() or sx:contains-words() (docs/reference/xpath.md)"
-            )
-        })
+        (count >= MANY_UNINDEXED).then(|| unindexed_warning(count))
     }
 }

@@ -68,6 +68,19 @@ impl Candidates {
         candidates.extend(numbers.map(|number| self.plans[number as usize]));
     }
 
+    /// For each form of at least so many filters that are tried one by one: their number, and the first of their plans.
+    pub(super) fn unindexed(&self, least: usize) -> Vec<(usize, PlanId)> {
+        let Some(view) = self.filters.segments.first().map(|part| part.segment.view()) else { return Vec::new() };
+        let signatures = (0..view.signature_count()).map(|number| view.signature(number));
+        let large = signatures.filter(|signature| signature.is_unindexed() && signature.rows.len() >= least);
+        large
+            .filter_map(|signature| {
+                let own = (0..self.plans.len()).find(|number| signature.rows.contains(&view.row_of(*number as u32)))?;
+                Some((signature.rows.len(), self.plans[own]))
+            })
+            .collect()
+    }
+
     /// The filters of a plan as text.
     pub(super) fn texts(&self, plan: PlanId) -> Vec<String> {
         let Some(part) = self.filters.segments.first() else { return Vec::new() };

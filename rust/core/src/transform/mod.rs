@@ -4,6 +4,7 @@ mod bits;
 pub mod bulk;
 mod candidates;
 pub mod construct;
+mod crowds;
 pub mod error;
 pub mod evaluate;
 pub mod execute;

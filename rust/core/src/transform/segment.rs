@@ -1,6 +1,7 @@
 //! A segment of a population of transformations: who asked for what, each different plan once.
 
 use super::candidates::{Candidates, CandidatesBuilder};
+use super::crowds::Crowds;
 use super::necessary::{NecessaryFilter, necessary_filters};
 use super::plan::{
     Compiled, ConditionId, ConditionKind, Constant, Operators, Piece, Rest, StreamId, compile, is_plain, listed,
@@ -10,6 +11,7 @@ use super::results::Pool;
 use super::walk::PathAutomaton;
 use super::warning::warning;
 use crate::document::Document;
+use crate::index::{MANY_UNINDEXED, unindexed_warning};
 use crate::population::{self, CapacityError, SnapshotSegment};
 use crate::schema::Schema;
 use crate::xpath::parser::QueryLimits;
@@ -205,6 +207,7 @@ pub struct Segment {
     last: (Namespaces, Option<Arc<str>>),
     /// Filters of the plans, until all are known.
     new_filters: CandidatesBuilder,
+    crowds: Crowds,
     filters: Candidates,
     /// Plans that are tried on every document.
     always: Vec<PlanId>,
@@ -235,6 +238,7 @@ impl Segment {
             hasher: FixedState::default(),
             last: Default::default(),
             new_filters: CandidatesBuilder::default(),
+            crowds: Crowds::default(),
             filters: Candidates::default(),
             always: Vec::new(),
             selections: Vec::new(),
@@ -287,7 +291,7 @@ impl Segment {
         &self.subscribers[id as usize]
     }
 
-    /// The [`warning`] about a subscription's query, if there is one.
+    /// The [`warning`] about a subscription's query, or about the many unindexed ones of which it is the first.
     pub fn warning_of(&self, id: SubscriberId) -> Option<&str> {
         self.warnings.get(&id).map(|warning| &**warning)
     }
@@ -406,6 +410,9 @@ impl Segment {
         let lists = listed(&piece);
         let is_found = is_selecting && rest != Rest::Unknown;
         let filters = is_found.then(|| necessary_filters(&module.body, self.new_filters.symbols())).flatten();
+        if let Some(filters) = &filters {
+            self.crowds.add(id, &module.body, filters);
+        }
         if !filters.is_some_and(|filters| self.new_filters.add(id, &filters)) {
             self.always.push(id);
         } else if let Rest::Fails(condition) = rest {
@@ -452,6 +459,12 @@ impl Segment {
         }
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.new_filters).finish();
+        let crowds = std::mem::take(&mut self.crowds).of_at_least(MANY_UNINDEXED);
+        for (count, plan) in crowds.into_iter().chain(self.filters.unindexed(MANY_UNINDEXED)) {
+            if let Some(first) = self.plans[plan as usize].subscribers.first() {
+                self.warnings.entry(*first).or_insert_with(|| unindexed_warning(count).into());
+            }
+        }
     }
 }
 
