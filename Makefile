@@ -134,7 +134,7 @@ bench-full: $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
 figures: $(VENV)/.measuring ## measure what README says of speed and memory (some minutes)
-	$(BIN)/python -m benchmarks --only corpora --only events --only beside
+	$(BIN)/python -m benchmarks --only corpora --only events --only beside --only rules
 
 docs: install ## write the generated pages of docs/ again
 	$(BIN)/python docs/generate.py
