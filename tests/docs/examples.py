@@ -87,6 +87,9 @@ def _type(text: str) -> None:
                 runpy.run_path(arguments[0], run_name="__main__")
             output = printed.getvalue()
         elif program == "pytest":
+            # Another page may have had a module of the same name.
+            for file in Path().glob("test_*.py"):
+                sys.modules.pop(file.stem, None)
             with contextlib.redirect_stdout(io.StringIO()) as printed:
                 assert pytest.main([*arguments, "-p", "no:cacheprovider"]) == 0
             output = printed.getvalue()
