@@ -4,10 +4,10 @@ use super::number::to_number;
 use super::value::{NodeRef, Nodes};
 use super::{Context, Evaluation};
 use crate::library::Outcome;
+use crate::library::compare::satisfies;
 use crate::xpath::ast::{CompareOp, ExprId};
 use crate::xpath::semantics::Type;
 use hashbrown::HashSet;
-use std::cmp::Ordering;
 
 type Truth = Outcome<bool>;
 
@@ -17,15 +17,7 @@ fn equality(op: CompareOp) -> bool {
 
 /// Compares numbers; NaN is unequal to everything and in no order.
 pub fn compare_numbers(op: CompareOp, a: f64, b: f64) -> bool {
-    let order = a.partial_cmp(&b);
-    match op {
-        CompareOp::Equal => order == Some(Ordering::Equal),
-        CompareOp::NotEqual => order != Some(Ordering::Equal),
-        CompareOp::Less => order == Some(Ordering::Less),
-        CompareOp::LessEqual => matches!(order, Some(Ordering::Less | Ordering::Equal)),
-        CompareOp::Greater => order == Some(Ordering::Greater),
-        CompareOp::GreaterEqual => matches!(order, Some(Ordering::Greater | Ordering::Equal)),
-    }
+    satisfies(op, a.partial_cmp(&b))
 }
 
 fn compare_booleans(op: CompareOp, a: bool, b: bool) -> bool {
