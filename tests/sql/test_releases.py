@@ -23,6 +23,7 @@ from sardonyx.relational.installation import Position
 from sardonyx.store import Store, match_waiting
 from sardonyx.store.db import schema
 from sardonyx.store.db.database import has_extras
+from sardonyx.store.db.schema import _known_revisions
 from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
@@ -54,13 +55,16 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
     return unpack("store.db", tmp_path) if request.param == "sqlite" else request.getfixturevalue("installed")
 
 
+NEW_COLUMNS = {"api_key": 2, "endpoint": 1, "source": 1, "store": 1, "subscription": 3}
+
+
 @contextmanager
 def upgraded(old: Database, moved: tuple[str, ...] = ()) -> Iterator[None]:
-    """As `unchanged`, except that three tables gain an empty column."""
+    """As `unchanged`, except that some tables gain empty columns."""
     before: dict[Any, Any] = {key: value for key, value in snapshot(old).items() if not key[2].startswith(moved)}
     for key, (_, rows) in before.items():
-        if key[2] in ("endpoint", "source", "store"):
-            before[key] = ANY, [(*row, None) for row in rows]
+        if key[2] in NEW_COLUMNS:
+            before[key] = ANY, [(*row, *NEW_COLUMNS[key[2]] * [None]) for row in rows]
     yield
     assert snapshot(old, before) == before
 
@@ -69,7 +73,7 @@ def test_opening_keeps_the_data_and_moves_the_version(old: Database) -> None:
     """After that the application can start to use Alembic."""
     with upgraded(old, ("alembic_version",)), Store(old) as store, closing(Matcher(store)) as matcher:
         assert set(matcher.match_batch([Document("x", ORDER, "shop")]).ids()[0]) - {"hooked"} == set(MATCHES)
-    assert sql(old, "SELECT * FROM sardonyx_version") == [("0006",)]
+    assert sql(old, "SELECT * FROM sardonyx_version") == [(_known_revisions()[-1],)]
     sql(old, *APPLICATION)
     with unchanged(old, may_add=False):
         Store(old).close()

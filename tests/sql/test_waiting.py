@@ -198,6 +198,7 @@ def test_what_cannot_wait_is_refused(store: Store) -> None:
     matcher.close()
 
 
+@pytest.mark.filterwarnings("ignore:.*expression-based index")  # SQLite cannot reflect those
 def test_migrations_make_the_tables_of_the_code(store: Store) -> None:
     """The tables that a store has are those that the code describes."""
     with store.writing() as connection:

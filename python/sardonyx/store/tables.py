@@ -24,6 +24,7 @@ from sqlalchemy import (
 )
 
 from sardonyx.model import in_utc
+from sardonyx.store.db.prefixes import has_prefix, prefix_of
 
 __all__ = [
     "api_key",
@@ -35,6 +36,7 @@ __all__ = [
     "endpoint",
     "former_subscription",
     "held_notification",
+    "join_snapshot",
     "metadata",
     "notification",
     "notification_batch",
@@ -43,6 +45,7 @@ __all__ = [
     "source_item",
     "store",
     "subscription",
+    "tenant",
     "unregistered",
     "waiting_document",
 ]
@@ -125,6 +128,9 @@ subscription = Table(
     Column("first_matched_at", MOMENT),
     Column("last_matched_at", MOMENT),
     Column("silence_told_at", MOMENT),
+    Column("is_isolated", Boolean),
+    Column("suspended_at", MOMENT),
+    Column("suspended_reason", Text),
     sqlite_autoincrement=True,
 )
 """The subscriptions as they are now. `version` is the change that brought each one, `namespaces` a JSON object.
@@ -132,6 +138,7 @@ subscription = Table(
 `delay_seconds` is how long notifications may wait; null: they are made at once. The service delivers them to
 `endpoint`, notifies only of documents about `area` (GeoJSON), and tells the owner if no document matches for
 `expect_every_seconds`. It counts the matches since the last change, some time after they happen.
+A suspended subscription is not matched. One that `is_isolated` is a tenant's join, which only the service matches.
 """
 
 _has_delay = subscription.c.delay_seconds.is_not(None)
@@ -150,6 +157,9 @@ _has_area = subscription.c.area.is_not(None)
 Index("subscription_area", subscription.c.number, sqlite_where=_has_area, postgresql_where=_has_area)
 _is_expected = subscription.c.expect_every_seconds.is_not(None)
 Index("subscription_expected", subscription.c.number, sqlite_where=_is_expected, postgresql_where=_is_expected)
+for _name, _column in (("isolated", subscription.c.is_isolated), ("suspended", subscription.c.suspended_at)):
+    _is_set = _column.is_not(None)
+    Index(f"sardonyx_subscription_{_name}", subscription.c.number, sqlite_where=_is_set, postgresql_where=_is_set)
 
 unregistered = Table(
     "unregistered",
@@ -412,9 +422,46 @@ api_key = Table(
     Column("subscription_id", Text),
     Column("made_at", MOMENT, nullable=False, server_default=_NOW),
     Column("expires_at", MOMENT),
+    Column("tenant", Text),
+    Column("parent", NUMBER),
     sqlite_autoincrement=True,
 )
 """Keys to the service: their SHA-256, and what they allow, separated by spaces.
 
-One with a `subscription_id` reads the feed of this subscription, and nothing else.
+One with a `subscription_id` reads the feed of this subscription, and nothing else. A key without a `tenant` is the
+operator's. One with a `parent` is a browser session, which is revoked with the key that it signed in with.
 """
+
+tenant = Table(
+    "sardonyx_tenant",
+    metadata,
+    Column("tenant_id", Text, primary_key=True),
+    Column("streams", Text, nullable=False),
+    Column("publish_streams", Text, nullable=False),
+    Column("quotas", Text, nullable=False),
+    Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
+)
+"""The tenants of the service. The streams are JSON lists; `quotas` is a JSON object of those that are not the default.
+
+The ids of a tenant's subscriptions, endpoints and own streams are stored with the prefix `@TENANT:`.
+"""
+
+for _table, _id, _order in (
+    (subscription, "subscription_id", "number"),
+    (notification, "subscription_id", "number"),
+    (dead_letter, "subscription_id", "number"),
+    (endpoint, "endpoint_id", "endpoint_id"),
+):
+    _is_set = has_prefix(_table.c[_id])
+    _key = (prefix_of(_table.c[_id]), _table.c[_order])
+    Index(f"sardonyx_{_table.name}_prefix", *_key, sqlite_where=_is_set, postgresql_where=_is_set)
+
+join_snapshot = Table(
+    "sardonyx_join_snapshot",
+    metadata,
+    Column("tenant", Text, primary_key=True),
+    Column("part", Integer, primary_key=True, autoincrement=False),
+    Column("document", NUMBER, nullable=False),
+    Column("content", LargeBinary, nullable=False),
+)
+"""The state of a tenant's joins after the document of a number, in parts. The operator is the empty tenant."""

@@ -4,6 +4,7 @@ import sqlalchemy as sa
 from alembic import op
 
 from sardonyx.store.migrations.feed_credentials import remove_feed_credentials
+from sardonyx.store.migrations.privileges import copy_privileges
 
 revision = "0006"
 down_revision = "0005"
@@ -18,8 +19,13 @@ def upgrade() -> None:
     _upgrade_sources()
     _add_notification_tables()
     op.add_column("store", sa.Column("notification_id_rules", sa.Text))
-    if op.get_bind().dialect.name == "postgresql":
-        op.execute(_COPY_PRIVILEGES)
+    copy_privileges(
+        ("sardonyx_held_notification", "waiting_document"),
+        ("sardonyx_held_notification", "notification"),
+        ("sardonyx_shared_result", "notification"),
+        ("sardonyx_derived_document", "notification"),
+        ("sardonyx_document_alias", "document"),
+    )
 
 
 def _add_secret_expiry() -> None:
@@ -72,37 +78,3 @@ def _add_notification_tables() -> None:
     create("sardonyx_shared_result", ["document", "digest"], [], *texts("digest", "notifications", "result"))
     payload = sa.Column("payload", sa.LargeBinary, nullable=False)
     create("sardonyx_derived_document", ["document_id"], ["document"], *texts("document_id", "stream"), payload)
-
-
-# Roles keep working, whoever upgrades: a new table gets the owner and the privileges of the one that it extends.
-# Under row-level security a privilege is for some rows only, and is not copied. Of the roles that can see waiting
-# documents, only those that match them need the held notifications.
-_COPY_PRIVILEGES = """
-DO $$ DECLARE
-    added record;
-    granted record;
-BEGIN
-    FOR added IN
-        SELECT t.*, c.relowner, c.relrowsecurity, c.relacl
-        FROM (
-            VALUES ('sardonyx_held_notification', 'waiting_document'), ('sardonyx_held_notification', 'notification'),
-                ('sardonyx_shared_result', 'notification'), ('sardonyx_derived_document', 'notification'),
-                ('sardonyx_document_alias', 'document')
-        ) AS t (name, model) JOIN pg_class AS c ON c.oid = to_regclass(t.model)
-    LOOP
-        BEGIN
-            EXECUTE 'ALTER TABLE ' || added.name || ' OWNER TO ' || CAST(added.relowner AS regrole);
-        EXCEPTION WHEN insufficient_privilege THEN
-            EXECUTE 'GRANT ALL ON ' || added.name || ' TO ' || CAST(added.relowner AS regrole);
-        END;
-        FOR granted IN
-            SELECT string_agg(privilege_type, ', ') AS privileges,
-                coalesce(CAST(CAST(nullif(grantee, 0) AS regrole) AS text), 'PUBLIC') AS role
-            FROM aclexplode(added.relacl) WHERE NOT added.relrowsecurity
-            GROUP BY grantee HAVING added.model <> 'waiting_document' OR bool_or(privilege_type = 'DELETE')
-        LOOP
-            EXECUTE 'GRANT ' || granted.privileges || ' ON ' || added.name || ' TO ' || granted.role;
-        END LOOP;
-    END LOOP;
-END $$
-"""
