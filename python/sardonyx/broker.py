@@ -668,7 +668,7 @@ class Broker(OldBroker):
 
         `restore_state` continues with it, in a broker that has the same subscriptions.
         """
-        durable.write_bytes(local_path(path, "the state file"), self._session.state.save(self._index))
+        durable.write_bytes(local_path(path, "the state file"), self._dump_state())
 
     def restore_state(self, path: str | os.PathLike[str]) -> None:
         """Continue with the state of joins that `save_state` wrote.
@@ -692,9 +692,15 @@ class Broker(OldBroker):
         with open(local_path(path, "the state file"), "rb") as file:
             saved = file.read()
         try:
-            self._session.state.restore(self._index, saved)
+            self._load_state(saved)
         except IndexFormatError as error:
             raise IndexFormatError(f"state file '{os.fspath(path)}': {error.message}") from None
+
+    def _dump_state(self) -> bytes:
+        return self._session.state.save(self._index)
+
+    def _load_state(self, saved: bytes) -> None:
+        self._session.state.restore(self._index, saved)
         self._has_joined = self._session.state.watermark_us is not None
 
     def stats(self) -> dict[str, int]:

@@ -34,7 +34,7 @@ def test_documents_that_others_insert(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A document is matched by whoever writes it; subscriptions of the service count in the database too."""
-    monkeypatch.setattr("sardonyx.store.delivery.claim._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.1)
 
     async def run() -> None:
         async with opened(store=database) as service, receiving() as receiver:
@@ -182,7 +182,7 @@ def test_two_services_in_two_schemas_behind_pgbouncer(
     opened: Open, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each has its store to itself, and leaves nothing in the pool's sessions."""
-    monkeypatch.setattr("sardonyx.store.delivery.claim._PATIENCE_SECONDS", 0.3)
+    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.3)
 
     async def run(url: str) -> None:
         other = make(tmp_path / "other", store=url, schema="two")
@@ -242,6 +242,6 @@ def test_the_pooled_claim_outlives_transaction_timeout(database: str, tmp_path: 
     sql(database, f"ALTER DATABASE {name} SET transaction_timeout = '10min'")
     with pooled(database) as url, Store(url) as store:
         claim = Claim(store, tmp_path)
-        timeout = claim._connection.execute("SHOW transaction_timeout").fetchall()
+        timeout = claim._lock._connection.execute("SHOW transaction_timeout").fetchall()
         claim.release()
     assert timeout == [("0",)]

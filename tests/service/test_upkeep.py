@@ -159,7 +159,7 @@ def test_other_processes_change_subscriptions(opened: Open) -> None:
 
 def test_one_process_delivers(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """A second one on the same folder is refused."""
-    monkeypatch.setattr("sardonyx.store.delivery.claim._PATIENCE_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.store.delivery.lock._PATIENCE_SECONDS", 0.1)
 
     async def run() -> None:
         async with opened():

@@ -107,6 +107,9 @@ subscriptions up to the number `counted_subscription`. `notification_id_rules` i
 to the first number the service issued ids by its default rule, and after each number by that rule.
 """
 
+fence = Table("sardonyx_fence", metadata, Column("token", Text, primary_key=True))
+"""On PostgreSQL, one row: the fencing token of the service that last claimed the store."""
+
 subscription = Table(
     "subscription",
     metadata,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
@@ -11,6 +12,7 @@ import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
 from sardonyx.store.db.catalog import executor
+from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import Namespace, literal
 from sardonyx.system.locations import redacted
 
@@ -24,8 +26,11 @@ _LOG_PAGES = 32_768
 """When SQLite's log has so many pages of 4 KiB, the next writer moves them into the database, if nobody else does."""
 
 
-def create(url: str) -> sa.Engine:
-    """The engine for a file or URL. Raises `SettingsError` unless that is SQLite or PostgreSQL."""
+def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
+    """The engine for a file or URL. Raises `SettingsError` unless that is SQLite or PostgreSQL.
+
+    `defaults` are parameters of libpq, which those of the URL outrank.
+    """
     if "://" not in url:
         url = f"sqlite:///{url}"
     try:
@@ -33,7 +38,7 @@ def create(url: str) -> sa.Engine:
     except sa.exc.ArgumentError:
         raise SettingsError(f"{redacted(url)!r} is neither a file nor the URL of a database") from None
     if parsed.get_backend_name() == "postgresql":
-        return _postgresql(parsed)
+        return _postgresql(parsed.set(query={**(defaults or {}), **parsed.query}))
     if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
         raise SettingsError(f"{redacted(url)!r} is no store; it is a file of SQLite or a PostgreSQL database")
     return _sqlite(parsed)
@@ -117,7 +122,7 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
     driver: Any = connection.connection.driver_connection
     dialect = connection.dialect
     try:
-        return driver.execute(statement, parameters)
+        return driver.execute(statement, parameters) if parameters else driver.execute(statement)
     except dialect.loaded_dbapi.Error as error:
         if is_lost := dialect.is_disconnect(error, driver, None):
             connection.invalidate(error)
@@ -135,7 +140,7 @@ def enable_wal(engine: sa.Engine) -> None:
 
 
 def confine(engine: sa.Engine, namespace: Namespace) -> None:
-    """Let unqualified names mean the store's tables in every PostgreSQL transaction of an engine."""
+    """Let unqualified names mean the store's tables in every PostgreSQL transaction of an engine, and fence writes."""
     if engine.dialect.name != "postgresql":
         return
     # Programs join their own tables through `Store.reading`. But beside a chosen schema these may have our names, and
@@ -143,16 +148,27 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
     statement = namespace.set_search_path(*(() if namespace.is_explicit else namespace.user_path))
     # A PostgreSQL that matches by itself must skip what this process publishes. At a stricter default isolation level,
     # a publisher would fail on a batch of notifications that another transaction is writing.
+    read_committed = f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {statement}"
     publishing = (
-        f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; {statement}; SET LOCAL sardonyx.is_publishing = 'yes'; "
+        f"{read_committed}; SET LOCAL sardonyx.is_publishing = 'yes'; "
         f"SET LOCAL sardonyx.publishing_schema = {literal(namespace.schema)}"
     )
 
     @sa.event.listens_for(engine, "begin")
     def begin(connection: sa.Connection) -> None:
         options = connection.get_execution_options()
-        if options.get("isolation_level") != "AUTOCOMMIT":
+        if options.get("isolation_level") == "AUTOCOMMIT":
+            return
+        fence = None if options.get("reads") else fence_of(connection)
+        if fence is None:
             executor(connection)(publishing if options.get("publishes") else statement)
+            return
+        fence.check()
+        # One round trip, as without a fence.
+        cursor = execute(connection, f"{publishing if options.get('publishes') else read_committed}; {fence.prologue}")
+        while cursor.nextset():
+            pass
+        fence.verify(cursor.fetchall())
 
 
 def private_connection(engine: sa.Engine) -> Any:

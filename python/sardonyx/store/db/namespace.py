@@ -21,6 +21,7 @@ class Lock(IntEnum):
     PATHS = 7305806224
     MATCHING_TABLES = 7305806225
     DELIVERY = 7305806226
+    WRITING = 7305806227
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,15 @@ class Namespace:
         if self.schema == "public":
             return int(lock)
         return lock + int.from_bytes(hashlib.sha256(self.schema.encode()).digest()[:7])
+
+    def select_holders(self, lock: Lock) -> str:
+        """A query for the process ids of the sessions that hold an advisory lock."""
+        high, low = divmod(self.lock(lock), 2**32)
+        return (
+            "SELECT pid FROM pg_locks WHERE locktype = 'advisory' AND granted "
+            f"AND classid = {high} AND objid = {low} AND objsubid = 1 "
+            "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        )
 
     @property
     def has_own_channel(self) -> bool:

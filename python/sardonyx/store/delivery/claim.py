@@ -3,30 +3,26 @@
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
 
 from filelock import lock_descriptor
 
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store
-from sardonyx.store.db import engines
-from sardonyx.store.db.namespace import Lock
+from sardonyx.store.db.catalog import executor
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.fence import DisplacedError, Fence
+from sardonyx.store.delivery.lock import ServiceLock, open_lock_file
 
 __all__ = ["Claim", "alone"]
-
-_PATIENCE_SECONDS = 10.0
-"""A process that was just killed may still hold it."""
 
 
 @contextmanager
 def alone(folder: Path) -> Iterator[None]:
     """Keep services from starting on a folder. Raises `SettingsError` if one runs there."""
-    # `FileLock` manages the file itself, but a file of this name may be the user's.
-    file = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+    file = open_lock_file(folder)
     try:
         if not lock_descriptor(file, blocking=False):
             raise SettingsError(f"a service runs in {folder}; stop it first")
@@ -36,68 +32,40 @@ def alone(folder: Path) -> Iterator[None]:
 
 
 class Claim:
-    """Holds a store until it is released, or the process ends."""
+    """Holds a store until it is released, the process ends, or on PostgreSQL another process takes over."""
 
-    def __init__(self, store: Store, folder: Path) -> None:
-        """Raises `SettingsError` if another process holds it."""
-        self._connection: Any = None
-        self._file = os.open(folder / "lock", os.O_RDWR | os.O_CREAT, 0o600)
-        self._engine = store.engine
-        self._key = store.namespace.lock(Lock.DELIVERY)
-        self._is_pooled = False
-        if self._engine.dialect.name == "postgresql":
-            self._connection = self._connect()
-        if not self._wait():
-            self.release()
-            raise SettingsError(f"another process serves {folder}, or its store; stop it first")
+    def __init__(self, store: Store, folder: Path, lock: ServiceLock | None = None) -> None:
+        """Take the lock, or adopt one that the caller took, and fence the writes of the former owner.
+
+        Raises `SettingsError` if another process holds it.
+        """
+        self._store = store
+        is_postgresql = store.engine.dialect.name == "postgresql"
+        url = store.engine.url.render_as_string(hide_password=False) if is_postgresql else None
+        self._lock = lock or ServiceLock(folder, url, store.namespace.schema if store.namespace.is_explicit else None)
+        try:
+            self._lock.take()
+            self._fence = Fence(store.engine, store.namespace) if is_postgresql else None
+        except BaseException:
+            self._lock.release()
+            raise
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether a write or `holds` has noticed a takeover. That is final, even if the other process has ended."""
+        return self._fence is not None and self._fence.is_lost
 
     def holds(self) -> bool:
-        """Whether it still holds the store. A restart of the database ends it; then it is taken again, if it is free.
-
-        Raises the driver's error while the database does not answer.
-        """
-        if self._connection is None:
-            return True
-        try:
-            self._connection.execute("SELECT 1")
-        except self._engine.dialect.loaded_dbapi.Error:
-            self._connection.close()
-            self._connection = self._connect()
-            return self._wait()
-        return True
-
-    def _connect(self) -> Any:
-        connection = engines.private_connection(self._engine)
-        self._is_pooled = engines.is_pooled(connection)
-        if self._is_pooled:
-            # A pooler lends a session for one transaction only, so one stays open. It has neither a transaction id nor
-            # a snapshot, and does not hold back VACUUM.
-            connection.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
-            connection.execute("SET LOCAL idle_in_transaction_session_timeout = 0")
-            if connection.info.server_version >= 170_000:
-                connection.execute("SET LOCAL transaction_timeout = 0")
-        return connection
-
-    def _wait(self) -> bool:
-        started = time.monotonic()
-        while not self._take():
-            if time.monotonic() - started > _PATIENCE_SECONDS:
-                return False
-            time.sleep(0.05)
-        return True
-
-    def _take(self) -> bool:
-        if not lock_descriptor(self._file, blocking=False):
-            return False
-        if self._connection is None:
-            return True
-        function = "pg_try_advisory_xact_lock" if self._is_pooled else "pg_try_advisory_lock"
-        asked = self._connection.execute(f"SELECT {function}({self._key})")
-        return bool(asked.fetchone()[0])
+        """False once another process has taken over. Asks the database; True while that does not answer."""
+        if self._fence is not None and not self.is_lost:
+            with suppress(DisplacedError, *DATABASE_ERRORS):
+                with self._store.reading() as connection:
+                    self._fence.verify(executor(connection)(self._fence.select_token))
+                self._lock.attempt()
+        if self.is_lost:
+            self.release()
+        return not self.is_lost
 
     def release(self) -> None:
         """Let others have it."""
-        if self._connection is not None:
-            self._connection.close()
-            self._connection = None
-        os.close(self._file)
+        self._lock.release()

@@ -1,4 +1,4 @@
-"""Tenants, suspension and snapshots of join state. No table is rewritten; the new indexes read theirs once."""
+"""Tenants, suspension, join snapshots and the fence. No table is rewritten; the new indexes read theirs once."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -29,6 +29,12 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("tenant", "part", name="sardonyx_join_snapshot_pkey"),
     )
     copy_privileges(("sardonyx_tenant", "api_key"), ("sardonyx_join_snapshot", "api_key"))
+    op.create_table(
+        "sardonyx_fence",
+        sa.Column("token", sa.Text, nullable=False),
+        sa.PrimaryKeyConstraint("token", name="sardonyx_fence_pkey"),
+    )
+    copy_privileges(("sardonyx_fence", "api_key"))
     op.add_column("api_key", sa.Column("tenant", sa.Text))
     op.add_column("api_key", sa.Column("parent", NUMBER))
     op.add_column("subscription", sa.Column("is_isolated", sa.Boolean))

@@ -1,0 +1,95 @@
+"""`Fence`: once another process has taken a PostgreSQL store over, none of this one's writes can commit.
+
+Each write transaction begins by taking an advisory lock in shared mode and then reading the fencing token. A takeover
+replaces the token under the same lock in exclusive mode. So a write either ends before the takeover, or is refused.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+
+import sqlalchemy as sa
+
+from sardonyx.errors import SettingsError
+from sardonyx.store import tables
+from sardonyx.store.db.catalog import executor
+from sardonyx.store.db.namespace import Lock, Namespace
+
+__all__ = ["DisplacedError", "Fence", "fence_of"]
+
+_DRAIN_TIMEOUT = "2s"
+"""How long a takeover waits for the former process's transactions before it aborts them."""
+_LOCK_NOT_AVAILABLE = "55P03"
+_NO_PRIVILEGE = "42501"
+_log = logging.getLogger("sardonyx")
+
+
+class DisplacedError(SettingsError):
+    """Another process has taken the store over; what this one has in memory is stale for good."""
+
+    def __init__(self, message: str = "another process serves this store now") -> None:
+        super().__init__(message)
+
+
+class Fence:
+    """The exclusive right of one engine to write as the service. Thread-safe."""
+
+    def __init__(self, engine: sa.Engine, namespace: Namespace) -> None:
+        """Take that right, as soon as the former owner's open transactions have ended or been aborted."""
+        self.is_lost = False
+        # Random, since a counter would repeat itself after a restore.
+        self._token = secrets.token_hex(16)
+        self._engine, self._namespace = engine, namespace
+        self._key = namespace.lock(Lock.WRITING)
+        self.select_token = f"SELECT token FROM {namespace.qualified(tables.fence.name)}"
+        self.prologue = f"SELECT pg_advisory_xact_lock_shared({self._key}); {self.select_token}"
+        """What a write transaction begins with, in READ COMMITTED; `verify` takes the last result."""
+        while not self._replace_token():
+            self._abort_writers()
+        engine.update_execution_options(fence=self)
+
+    def verify(self, rows: object) -> None:
+        """Raise `DisplacedError` unless the result of `select_token` is this fence's token."""
+        if rows != [(self._token,)]:
+            self.is_lost = True
+        self.check()
+
+    def check(self) -> None:
+        """Raise `DisplacedError` if a takeover has been noticed; does not ask the database."""
+        if self.is_lost:
+            raise DisplacedError
+
+    def _replace_token(self) -> bool:
+        try:
+            with self._engine.begin() as connection:
+                executor(connection)(
+                    f"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '{_DRAIN_TIMEOUT}'; "
+                    f"SET LOCAL statement_timeout = 0; SELECT pg_advisory_xact_lock({self._key})"
+                )
+                connection.execute(sa.delete(tables.fence))
+                connection.execute(sa.insert(tables.fence).values(token=self._token))
+        except sa.exc.DBAPIError as error:
+            if getattr(error.orig, "sqlstate", None) != _LOCK_NOT_AVAILABLE:
+                raise
+            return False
+        return True
+
+    def _abort_writers(self) -> None:
+        """A frozen or unreachable process never ends its transactions. Only a service takes this lock."""
+        holders = self._namespace.select_holders(Lock.WRITING)
+        try:
+            with self._engine.begin() as connection:
+                aborted = executor(connection)(f"SELECT pg_terminate_backend(pid) FROM ({holders}) AS holders")
+        except sa.exc.DBAPIError as error:
+            if getattr(error.orig, "sqlstate", None) != _NO_PRIVILEGE:
+                raise
+            _log.warning("waiting for transactions of the former service, which this role may not abort")
+        else:
+            _log.warning("aborted %d open transactions of the former service", len(aborted))
+
+
+def fence_of(connection: sa.Connection | sa.Engine) -> Fence | None:
+    """The fence of an engine's writes; None unless a service has claimed its store."""
+    fence: Fence | None = connection.get_execution_options().get("fence")
+    return fence
