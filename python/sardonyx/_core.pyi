@@ -170,6 +170,8 @@ class Index:
         """The same for subscriptions that may mislead, or cannot be indexed."""
     def published_stream(self, subscription_id: str) -> str | None:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
+    def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:
+        """The streams that a join names, and its longest window in microseconds (None: INF); None for other ids."""
     def ids(self) -> Any:
         """Arrow array (capsule interface) of the live subscription ids."""
     def compact(self) -> None:
@@ -193,7 +195,13 @@ class Index:
     ) -> list[tuple[str, str]]:
         """The results of the transformations that have one: subscription id and XML text, sorted by id."""
     def results(
-        self, payload: bytes | str, stream: str | None, matcher: Matcher, view: View, arrival_us: int | None = None
+        self,
+        payload: bytes | str,
+        stream: str | None,
+        matcher: Matcher,
+        view: View,
+        arrival_us: int | None = None,
+        sharing: int = 1,
     ) -> list[tuple[str, str | None]]:
         """As `match`, with what each transformation made, by the subscriptions of a moment."""
     def match_nodes(

@@ -413,10 +413,10 @@ class Broker(OldBroker):
             raise
         return [MatchResult(who, tuple(MatchedNode(**node) for node in selected)) for who, selected in found]
 
-    def results(self, document: Document | bytes | str) -> list[tuple[str, str | None]]:
+    def results(self, document: Document | bytes | str, *, shares: int = 1) -> list[tuple[str, str | None]]:
         """As `match`, each id with what its transformation made of the document, and None for filters.
 
-        Raises as `transform` does. `publish` makes notifications of these.
+        Raises as `transform` does. `publish` makes notifications of these. `shares` is that of `match_batch`.
 
         >>> broker = Broker()
         >>> broker.register("titles", "<titles>{//title}</titles>", language="xquery")
@@ -426,7 +426,7 @@ class Broker(OldBroker):
         """
         payload, stream, name, arrival = payloads.single(document)
         try:
-            return self._index.results(payload, stream, self._matcher, self._index.view(), arrival)
+            return self._index.results(payload, stream, self._matcher, self._index.view(), arrival, shares)
         except DocumentError as error:
             error.document_id = name
             raise
@@ -438,13 +438,15 @@ class Broker(OldBroker):
         streams: Sequence[str | None] | None = None,
         threads: int | None = None,
         arrival: datetime | Sequence[datetime] | None = None,
+        shares: int = 1,
     ) -> MatchReport:
         """Match many documents at once, on several threads and outside the interpreter's lock.
 
         `documents` is a sequence of `Document`, bytes or text, or an Arrow array or chunked array of binary or string
         type. A document that cannot be processed is a row of the report's `errors`. `streams` has the stream of each
         document, if the documents do not name it themselves. `arrival` is their `Document.arrival`, if they have none:
-        one for all or one for each; by default the clock is read once.
+        one for all or one for each; by default the clock is read once. Each document gets `cost_limit` and
+        `output_bytes` divided by `shares`.
 
         >>> broker = Broker()
         >>> broker.register("1", "/a")
@@ -452,7 +454,7 @@ class Broker(OldBroker):
         >>> report.ids(), report.errors["document"].to_pylist()
         ([['1'], [], []], [2])
         """
-        return self._match(documents, streams, arrival, threads, self._index.view())
+        return self._match(documents, streams, arrival, threads, self._index.view(), shares)
 
     def _match(
         self,
@@ -540,12 +542,14 @@ class Broker(OldBroker):
         threads: int | None = None,
         together: bool = False,
         routes: Routes | None = None,
+        shares: int = 1,
     ) -> PublishReport:
         """Publish many documents, in batches on several threads.
 
         For joins, each document counts as published alone; with `together` all are one batch, in which no document
         makes another one late. `routes` are for `sardonyx.routing`. Raises `TypeError` for an item that is not a
-        document: for a sequence, before anything is published; for an iterator, when its turn comes.
+        document: for a sequence, before anything is published; for an iterator, when its turn comes. `shares` is that
+        of `match_batch`, and does not apply to joins.
         """
         if isinstance(documents, str | bytes | Document):
             raise TypeError("publish_many needs several documents; use publish for a single one")
@@ -561,17 +565,18 @@ class Broker(OldBroker):
             # From the first document on that is published while there is a join.
             self._has_joined = self._has_joined or view.joins > 0
             if not self._has_joined:
-                self._notify(chunk, now, threads, view, notifications, letters, routes=routes)
+                self._notify(chunk, now, threads, view, notifications, letters, shares, routes)
             else:
                 workers = threads or self._settings.threads or _processors()
                 joined = self._session.publish(self._index, chunk, together, workers, now)
-                self._notify(chunk, now, threads, joined.view, notifications, letters, routes=routes)
+                self._notify(chunk, now, threads, joined.view, notifications, letters, shares, routes)
                 notifications.extend(joined.notifications)
                 letters.extend(joined.dead_letters)
                 repetitions += joined.repetitions
                 derived += joined.derived
-                for shares, start, end in sharing(joined.origins):
-                    self._notify(joined.derived[start:end], now, threads, joined.view, notifications, letters, shares)
+                for siblings, start, end in sharing(joined.origins):
+                    some = joined.derived[start:end]
+                    self._notify(some, now, threads, joined.view, notifications, letters, shares * siblings)
         return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
 
     def _notify(

@@ -28,6 +28,7 @@
     ├── IndexFormatError              a file is not a saved index, or it is cut off or damaged
     ├── GenerationError               a directory of published indexes is empty, or lacks what a batch was pinned to
     ├── JoinStateError                what joins remember of a stream is incomplete, or does not fit its checkpoint
+    ├── QuotaError                    a tenant of the service has reached one of its quotas
     ├── CapacityError                 more subscriptions than one index can number
     ├── InternalError                 a fault in Sardonyx itself; please report it
     ├── SettingsError                 a setting is unknown or out of range
@@ -69,6 +70,7 @@ __all__ = [
     "QueryLimitError",
     "QuerySyntaxError",
     "QueryTypeError",
+    "QuotaError",
     "SardonyxError",
     "SettingsError",
     "StateLimitError",
@@ -326,6 +328,12 @@ class JoinStateError(SardonyxError):
     """What joins remember of a stream is incomplete, or does not fit the stream's checkpoint."""
 
     kinds = ("join_state",)
+
+
+class QuotaError(SardonyxError):
+    """A tenant of the service has reached one of its quotas."""
+
+    kinds = ("quota",)
 
 
 class CapacityError(SardonyxError):

@@ -43,7 +43,7 @@ def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, mon
         broker = store.broker()
 
         def publish(count: int) -> int:
-            start = retention._last_document(store)
+            start = retention.last_document(store)
             store.publish([Document(str(start + each), "<a/>", "s") for each in range(count)], broker)
             with store.reading() as connection:
                 return connection.scalar(sa.select(sa.func.count()).select_from(tables.document)) or 0
@@ -250,7 +250,7 @@ def test_requests_share_the_memory(tmp_path: Path) -> None:
 
 def test_streams_leave_room_for_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Too many are refused, and those that end make room."""
-    monkeypatch.setattr(notifications, "_MOST_STREAMS", 1)
+    monkeypatch.setattr("sardonyx.service.access.event_streams._MOST_STREAMS", 1)
 
     async def run() -> None:
         service = make(tmp_path)

@@ -66,9 +66,9 @@ def test_documents_that_others_insert(
             with psycopg.connect(database) as slow:
                 slow.execute("INSERT INTO notification (document_id, subscription_id) VALUES ('slow', 'a')")
                 await service.publish(Document("quick", "<a/>"))
-                found = json.loads((await poll(None, limit=1000, follow=False)).body)
+                found = json.loads((await poll(service, None, limit=1000, follow=False)).body)
                 slow.commit()
-            rest = json.loads((await poll(None, after=found[-1]["number"], limit=1000, follow=False)).body)
+            rest = json.loads((await poll(service, None, after=found[-1]["number"], limit=1000, follow=False)).body)
             assert [each["document_id"] for each in rest] == ["slow", "quick"]
 
             # A restart of the database closes all connections.

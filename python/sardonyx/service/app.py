@@ -58,7 +58,7 @@ def create_app(service: Service) -> FastAPI:
         app.router.routes += console.routes(service)
     add_handlers(app)
     app.add_middleware(Shortcut, service=service)
-    app.add_middleware(Gate, service=service)
+    app.add_middleware(Gate, service=service, routes=app.router.routes)
     app.add_middleware(Head)
     if service.settings.public_url is not None:
         app.add_middleware(PublicUrl, url=service.settings.public_url)

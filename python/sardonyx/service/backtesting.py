@@ -15,18 +15,19 @@ from typing import Any
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.errors import DocumentError, EvaluationError
+from sardonyx.errors import CostLimitError, DocumentError, EvaluationError, SardonyxError, SubscriptionError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
 from sardonyx.service.areas.geometry import read_area, swapped
 from sardonyx.service.formats.recipients import DraftRecipient
 from sardonyx.service.formats.references import References
 from sardonyx.service.settings import RequestLimits
+from sardonyx.service.tenants.strikes import STRIKES
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 
-__all__ = ["backtest", "broker_of", "cautions", "misplaced", "warnings", "with_recipient"]
+__all__ = ["backtest", "broker_of", "cautions", "misplaced", "over_budget", "warnings", "with_recipient"]
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document, whose id is its number, and the subscriptions that it satisfies, names those to notify."""
@@ -36,6 +37,7 @@ _LARGE_DOCUMENT = threading.Lock()
 _LARGE_BYTES = 1024 * 1024
 _SHOWN = 100
 _TRIED_FOR_WARNING = 1000
+_TRIED_FOR_COST = 20
 
 
 def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
@@ -77,9 +79,9 @@ def backtest(
     matched: list[int] = []
     per_day: dict[date, tuple[int, int]] = {}
     since = cut_short = None
-    scale = max(1, documents / 1000)
+    scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
-    for row in islice(history.newest_documents(queries.store, draft.stream), max(documents, 0)):
+    for row in islice(history.newest_documents(queries.store, draft.stream, queries.scope), max(documents, 0)):
         size += row.size
         is_too_large = size > scale * limits.backtest_bytes
         if tried and (is_too_large or time.thread_time() > deadline):
@@ -101,12 +103,32 @@ def backtest(
 def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool | None:
     """Whether a stored document would have notified; None if the draft cannot be evaluated on it."""
     payload = row.payload or history.payload_of(queries.store, row.number)
-    document = Document(str(row.number), payload, row.stream or None, arrival=row.received_at)
+    document = Document(str(row.number), payload, queries.scope.shown(row.stream) or None, arrival=row.received_at)
     try:
         names = broker.match(document)
     except (DocumentError, EvaluationError):
         return None
     return bool(select(document, names))
+
+
+def over_budget(queries: Queries, draft: Subscription) -> int:
+    """On how many of the newest documents a draft exceeds its budget, if that is on all or enough to suspend it."""
+    try:
+        broker = broker_of(queries, draft)
+    except SubscriptionError:
+        return 0  # registration reports it
+    rows = islice(history.newest_documents(queries.store, draft.stream, queries.scope), _TRIED_FOR_COST)
+    tried = failed = 0
+    for row in (each for each in rows if each.size <= _LARGE_BYTES and draft.language != "xscl"):
+        tried += 1
+        payload = row.payload or history.payload_of(queries.store, row.number)
+        try:
+            broker.results(Document("", payload, queries.scope.shown(row.stream), arrival=row.received_at))
+        except SardonyxError as error:
+            failed += isinstance(error, CostLimitError)
+        if failed == STRIKES:
+            return failed
+    return failed if failed == tried else 0
 
 
 def with_recipient(said: Explanation, recipient: DraftRecipient, document: Document, number: int) -> Explanation:

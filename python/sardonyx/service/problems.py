@@ -13,9 +13,18 @@ from pydantic_core import to_json
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 
-from sardonyx.errors import DocumentError, SardonyxError, SettingsError, SubscriptionError, SubscriptionFileError
+from sardonyx.errors import (
+    DocumentError,
+    QuotaError,
+    SardonyxError,
+    SettingsError,
+    SubscriptionError,
+    SubscriptionFileError,
+)
 from sardonyx.model import DeadLetter
+from sardonyx.service.account import ForbiddenStreamError
 from sardonyx.service.publishing import BusyError
+from sardonyx.service.tenants.quotas import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
@@ -106,8 +115,12 @@ def problem_of(error: Exception) -> Problem:
             return Problem(422, "invalid_request", f"{place}: {first['msg']}" if place else str(first["msg"]))
         case BusyError():
             return Problem(429, "busy", str(error), {"Retry-After": "1"})
+        case ThrottledError():
+            return Problem(429, error.kind, error.message, {"Retry-After": str(error.retry_after)})
+        case ForbiddenStreamError():
+            return Problem(403, "scope", error.message)
         case SardonyxError():
-            known = (DocumentError, SubscriptionError, SettingsError, SubscriptionFileError)
+            known = (DocumentError, QuotaError, SubscriptionError, SettingsError, SubscriptionFileError)
             status = 404 if error.kind == "unknown_subscription" else 422 if isinstance(error, known) else 500
             return Problem(status, error.kind, error.message, line=error.line, column=error.column)
     failure = failure_of(error)

@@ -7,25 +7,32 @@ disk together, and one alone waits for nobody.
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import Protocol
 
 from sardonyx.model import Document
 from sardonyx.service.formats.batch import Batch
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References
+from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.subscriptions import LiveSubscriptions
+from sardonyx.service.tenants.budgets import FairMatcher
+from sardonyx.service.tenants.joins import TenantJoins
+from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.documents import arrived
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.matching import BrokerMatcher
+from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
+from sardonyx.store.scope import prefix_in
 from sardonyx.store.waiting import is_overtaken
 
 __all__ = ["BusyError", "Publisher"]
@@ -33,6 +40,15 @@ __all__ = ["BusyError", "Publisher"]
 _GROUP_DOCUMENTS = 500
 _GROUP_BYTES = 32 * 1024 * 1024
 _WAITING_BYTES = 256 * 1024 * 1024
+_log = logging.getLogger("sardonyx")
+
+
+class _SuspensionDueError(Exception):
+    """Ends a transaction whose remaining documents a costly subscription would hold up."""
+
+
+def _interrupt(_due: Mapping[str, str]) -> None:
+    raise _SuspensionDueError
 
 
 @dataclass(slots=True)
@@ -46,28 +62,30 @@ class BusyError(Exception):
     """More documents wait to be written than the service keeps; the publisher should come back in a moment."""
 
 
+class _Service(Protocol):
+    store: Store
+    population: LiveSubscriptions
+    tenants: Tenants
+    joins: JoinMemory
+    tenant_joins: TenantJoins
+    metrics: Metrics
+
+    def catch_up(self) -> None: ...
+    def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None: ...
+
+
 class Publisher:
     """Writes documents in groups."""
 
     def __init__(
-        self,
-        store: Store,
-        population: LiveSubscriptions,
-        joins: JoinMemory,
-        on_commit: Callable[[Sequence[Published]], None],
-        observe: Callable[[float], None],
-        catch_up: Callable[[], None],
-        result_copies_bytes: int | None,
+        self, service: _Service, on_commit: Callable[[Sequence[Published]], None], result_copies_bytes: int | None
     ) -> None:
-        """`catch_up` matches the documents that wait for delayed subscriptions."""
-        self._store = store
-        self._match = BrokerMatcher(population.broker)
-        self._catch_up, self._caught_up = catch_up, -1
+        self._service, self._store, self._population = service, service.store, service.population
+        self._joins, self._tenant_joins = service.joins, service.tenant_joins
+        self._fair = FairMatcher(service.population.broker, service.tenants, _interrupt)
+        self._caught_up = -1
         self._copies_bytes = result_copies_bytes
-        self._population = population
-        self._joins = joins
         self._on_commit = on_commit
-        self._observe = observe
         self._thread = ThreadPoolExecutor(1, "sardonyx-publishing")
         self._waiting: deque[_Request] = deque()
         self._waiting_bytes = 0
@@ -99,6 +117,7 @@ class Publisher:
         if self._writer is not None:
             await self._writer
         await asyncio.to_thread(self.between, self._joins.save)
+        await asyncio.to_thread(self.between, lambda: self._tenant_joins.reload(self._tenant_joins.unsaved()))
         self._thread.shutdown()
 
     async def _write_all(self) -> None:
@@ -139,13 +158,43 @@ class Publisher:
 
     def _write(self, group: Sequence[_Request]) -> list[Published]:
         started = time.perf_counter()
+        while True:
+            version = self._population.index.version
+            try:
+                published = self._transact(group, version)
+            except _SuspensionDueError:
+                self._suspend(version)
+            else:
+                break
+        try:
+            self._suspend(version)
+        except Exception:  # noqa: BLE001  the documents are stored
+            _log.exception("a suspension failed, and is tried again when its cause recurs")
+        self._service.metrics.publishing.observe(time.perf_counter() - started)
+        return published
+
+    def _suspend(self, version: int) -> None:
+        if due := self._fair.due | self._tenant_joins.due:
+            isolated = set(map(prefix_in, self._tenant_joins.due))
+            self._fair.due, self._tenant_joins.due = {}, {}
+            self._service.suspend(due, version)
+            self._population.refresh()
+            self._tenant_joins.reload(isolated)
+
+    def _match(self, documents: Sequence[Document]) -> Matches:
+        matches = self._fair(documents)
+        if self._tenant_joins.is_used:
+            matches.extend(self._tenant_joins.publish(documents, _interrupt))
+        return matches
+
+    def _transact(self, group: Sequence[_Request], version: int) -> list[Published]:
         population = self._population
         documents = arrived([document for request in group for document in request.documents])
         batch = Batch(documents, population.profile)
         also = {name: names for request in group for name, names in request.also.items()}
 
         def select(document: Document, matched: Sequence[str]) -> Sequence[str]:
-            ids = recipients.select(document, matched)
+            ids = choose(document, matched)
             extra = [name for name in also.get(document.document_id, ()) if name not in ids]
             return [*ids, *extra] if extra else ids
 
@@ -157,21 +206,23 @@ class Publisher:
             result_copies_bytes=self._copies_bytes,
             document_bytes=population.broker.settings.limits.document_bytes,
         )
-        version = index.version
         if version != self._caught_up and is_overtaken(self._store):
-            self._catch_up()
+            self._service.catch_up()
         self._caught_up = version
         self._joins.repair()
+        self._tenant_joins.repair()
         try:
             with transaction(self._store, policy, version, index.broker.generation) as publishing:
                 references = References(population.streams, Lookup(publishing))
                 recipients = Recipients(references, population.areas, population.find)
+                choose = self._service.tenants.confined(recipients.select)
                 published = batch.publish(publishing, self._match, references, recipients)
         except BaseException:
             # Joins have met documents that are not there.
             self._joins.restore()
             raise
-        self._observe(time.perf_counter() - started)
+        if self._tenant_joins.is_used:
+            self._tenant_joins.commit(max((each.number or 0 for each in published), default=0))
         return published
 
 

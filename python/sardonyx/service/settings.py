@@ -18,7 +18,9 @@ from pydantic_core import PydanticCustomError
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import public_url
+from sardonyx.service.tenants.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.store.scope import Tenant
 from sardonyx.system.locations import local_path
 
 __all__ = ["RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
@@ -199,6 +201,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "the environment variable `FORWARDED_ALLOW_IPS`, or else localhost.",
     )
     limits: RequestLimits = Field(default_factory=RequestLimits, description="Limits on HTTP requests.")
+    quotas: Quotas = Field(default_factory=Quotas, description="The default quotas of each tenant.")
     streams: Mapping[str, StreamSettings] = Field(default_factory=dict, description="Streams by name.")
     allowed_networks: tuple[IPv4Network | IPv6Network, ...] = Field(
         default=(),
@@ -239,6 +242,15 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     def stream(self, name: str | None) -> StreamSettings:
         """The settings of a stream; the default ones for a stream that has none."""
         return self.streams.get(name or "", _DEFAULT_STREAM)
+
+    def quotas_of(self, tenant: Tenant) -> Quotas:
+        """The default quotas with a tenant's own. Raises `SettingsError` for an invalid one."""
+        if not tenant.quotas:
+            return self.quotas
+        try:
+            return Quotas(**{**self.quotas.model_dump(), **tenant.quotas})
+        except SettingsError as error:
+            raise SettingsError(f"quotas.{error.message}") from None
 
     @classmethod
     def read(cls, path: str | os.PathLike[str] | None = None, **given: Any) -> Self:

@@ -6,7 +6,6 @@ import logging
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from functools import cache
 
 import pyarrow as pa
@@ -20,6 +19,7 @@ from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.db.database import installation_lags, undecidable_in_database
+from sardonyx.store.scope import Scope
 from sardonyx.subscriptions.cautions import caution
 
 __all__ = ["LiveSubscriptions"]
@@ -57,13 +57,6 @@ class LiveSubscriptions:
         """The format of a stream, if it has one."""
         name = self._settings.stream(stream).profile
         return None if name is None else self._profile(name)
-
-    def complete(self, subscription: Subscription) -> Subscription:
-        """A subscription with the prefixes of its stream's profile, if it brings none."""
-        profile = self.profile(subscription.stream)
-        if profile is None or subscription.namespaces is not None:
-            return subscription
-        return replace(subscription, namespaces=profile.prefixes(subscription.language))
 
     def find(self, subscription_id: str) -> Subscription | None:
         """A subscription; None for one with a delay, which is not in memory."""
@@ -107,9 +100,10 @@ class LiveSubscriptions:
         ids, index = pa.array([subscription_id]), self.broker.index
         return [] if index.never_matching(ids) else [caution(subscription_id, why) for _, why in index.warnings(ids)]
 
-    def undecidable(self, subscription_id: str | None = None) -> tuple[str, ...]:
-        """A warning if in-database matching cannot decide this subscription, or any."""
+    def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
+        """A warning if in-database matching cannot decide this subscription, or any of a scope."""
         letters = undecidable_in_database(self._store, subscription_id)
+        letters = [scope.record(each) for each in letters if str(each.subscription_id).startswith(scope.prefix)]
         more = f" (and {len(letters) - 1:,} more in the store)" if len(letters) > 1 else ""
         return tuple(f"subscription {each.subscription_id!r}{more}: {each.message}" for each in letters[:1])
 

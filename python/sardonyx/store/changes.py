@@ -14,7 +14,7 @@ from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import version_of
+from sardonyx.store.db.database import is_in_force, version_of
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
 ROWS = 100_000
@@ -32,7 +32,7 @@ class Changes:
     version: int
     """The version that these changes lead to."""
     unregistered: Sequence[tuple[int, str]]
-    """Number and id of each subscription that was removed. An id may have been registered again."""
+    """Number and id of each subscription that was removed or suspended. An id may have been registered again."""
     registered: Iterator[pa.Table]
     """The subscriptions that are new or replaced: their `number`, and the columns of `tabular.SCHEMA`."""
     delayed: Iterator[pa.Table]
@@ -44,16 +44,18 @@ class Changes:
 def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
     """The changes after a version, in the connection's snapshot."""
     known, gone, former = tables.subscription.c, tables.unregistered.c, tables.former_subscription.c
+    is_matched = is_in_force(connection)
     # Those with a delay are not there for whoever matches at once.
+    is_absent = known.delay_seconds.is_not(None) | ~is_matched
     removed = sa.union_all(
         sa.select(gone.subscription, gone.subscription_id).where(gone.version > since),
-        sa.select(known.number, known.subscription_id).where(known.version > since, known.delay_seconds.is_not(None)),
+        sa.select(known.number, known.subscription_id).where(known.version > since, is_absent),
     )
     columns = [known[name] for name in CHANGED.names]
-    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None))
+    current = sa.select(*columns).where(known.version > since, known.delay_seconds.is_(None), is_matched)
     unregistered = [(number, name) for number, name in connection.execute(removed)] if since else []
     delayed = sa.union_all(
-        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None)),
+        sa.select(*columns).where(known.version > since, known.delay_seconds.is_not(None), is_matched),
         sa.select(-former.number, *(former[name] for name in FIELDS)).where(former.until_version > since),
     )
     with closing(as_tables(connection, current)) as registered, closing(as_tables(connection, delayed)) as waiting:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -9,7 +10,7 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["OPERATOR", "Snapshot", "delete", "load", "save"]
+__all__ = ["OPERATOR", "Snapshot", "advance", "delete", "load", "save"]
 
 OPERATOR = ""
 """In place of a tenant, for the joins that belong to none."""
@@ -47,3 +48,10 @@ def delete(database: Database, tenant: str) -> None:
     """Remove a tenant's snapshot."""
     with database.writing() as connection:
         connection.execute(sa.delete(tables.join_snapshot).filter_by(tenant=tenant))
+
+
+def advance(database: Database, document: int, but: Collection[str]) -> None:
+    """Record that the snapshots of all tenants but some are also the state after a later document."""
+    is_current = _snapshot.tenant.not_in([OPERATOR, *but]) & (_snapshot.document < document)
+    with database.writing() as connection:
+        connection.execute(sa.update(tables.join_snapshot).where(is_current).values(document=document))

@@ -23,10 +23,20 @@ class Key:
     made_at: datetime
     expires_at: datetime | None
     subscription_id: str | None = None
+    tenant: str | None = None
+    """Whose it is; None: the operator's."""
+    parent: int | None = None
+    """For a browser session, the number of the key that it signed in with."""
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether it counts towards its tenant's quota: it is neither a browser session nor a feed key."""
+        return self.parent is None and self.subscription_id is None
 
     def allows(self, scope: str) -> bool:
-        """Whether the key grants a scope."""
-        return scope in self.scopes or "admin" in self.scopes
+        """Whether the key grants a scope. A tenant that may subscribe may also read."""
+        reads_own = scope == "read" and self.tenant is not None and "subscribe" in self.scopes
+        return scope in self.scopes or "admin" in self.scopes or reads_own
 
 
 def valid(store: Store, now: datetime, after: int = 0, limit: int | None = None) -> dict[str, Key]:
@@ -42,13 +52,11 @@ def insert(store: Store, **columns: Any) -> Key:
         return _as_key(connection.execute(sa.insert(tables.api_key).values(columns).returning(tables.api_key)).one())
 
 
-def delete(store: Store, number: int) -> str | None:
-    """Delete a key and return its hash; None if there is no such key."""
+def delete(store: Store, number: int) -> list[str]:
+    """Delete a key and the browser sessions that began with it; returns their hashes."""
+    statement = sa.delete(tables.api_key).where((_key.number == number) | (_key.parent == number))
     with store.writing() as connection:
-        digest: str | None = connection.scalar(
-            sa.delete(tables.api_key).where(_key.number == number).returning(_key.hash)
-        )
-    return digest
+        return list(connection.scalars(statement.returning(_key.hash)))
 
 
 def delete_expired(store: Store, now: datetime) -> list[str]:
@@ -58,4 +66,5 @@ def delete_expired(store: Store, now: datetime) -> list[str]:
 
 
 def _as_key(row: Any) -> Key:
-    return Key(row.number, row.name, frozenset(row.scopes.split()), row.made_at, row.expires_at, row.subscription_id)
+    scopes = frozenset(row.scopes.split())
+    return Key(row.number, row.name, scopes, row.made_at, row.expires_at, row.subscription_id, row.tenant, row.parent)

@@ -29,7 +29,7 @@ class Matches:
     results: dict[str, dict[str, str]] = field(default_factory=dict)
     """By document id, what the transformations among `ids` made."""
     notifications: Sequence[Notification] = ()
-    """Complete notifications, in place of `ids` and `results`."""
+    """Complete notifications, of other subscriptions than `ids`."""
     letters: Sequence[DeadLetter] = ()
     derived: Sequence[Document] = ()
 
@@ -37,6 +37,25 @@ class Matches:
     def of(cls, report: PublishReport) -> Matches:
         """The content of a report."""
         return cls(notifications=report.notifications, letters=report.dead_letters, derived=report.derived)
+
+    @classmethod
+    def of_batch(cls, broker: Broker, documents: Sequence[Document], shares: int = 1) -> Matches:
+        """What documents satisfy of a broker's filters and transformations."""
+        names, report = [document.document_id for document in documents], broker.match_batch(documents, shares=shares)
+        ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
+        return cls(ids, dict(zip(names, report.results(), strict=True)), letters=report.dead_letters(names))
+
+    def extend(self, other: Matches) -> None:
+        """Add the matches of other documents, or the complete notifications of other subscriptions."""
+        self.ids.update(other.ids)
+        self.results.update(other.results)
+        for name in ("notifications", "letters", "derived"):
+            if more := getattr(other, name):
+                setattr(self, name, [*getattr(self, name), *more])
+
+
+Matcher = Callable[[Sequence[Document]], Matches]
+"""Matches documents with distinct ids."""
 
 
 class BrokerMatcher:
@@ -46,15 +65,15 @@ class BrokerMatcher:
         self._broker = broker
         self._careful_calls = 0
 
-    def __call__(self, documents: Sequence[Document]) -> Matches:
-        """Match documents in the cheapest way."""
+    def __call__(self, documents: Sequence[Document], shares: int = 1) -> Matches:
+        """Match documents in the cheapest way, each with one of so many `shares` of the budget."""
         broker = self._broker
         if broker.index.view().joins:
-            return Matches.of(broker.publish_many(documents))
+            return Matches.of(broker.publish_many(documents, shares=shares))
         found = Matches()
         for document in documents if len(documents) <= _FEW and not self._careful_calls else ():
             try:
-                pairs = broker.results(document)
+                pairs = broker.results(document, shares=shares)
             except LimitError as error:  # too costly to parse again
                 release_memory()
                 found.ids[document.document_id], found.results[document.document_id] = [], {}
@@ -65,10 +84,7 @@ class BrokerMatcher:
                 found.ids[document.document_id] = [name for name, _ in pairs]
                 found.results[document.document_id] = {name: result for name, result in pairs if result is not None}
         if rest := [document for document in documents if document.document_id not in found.ids]:
-            names, report = [document.document_id for document in rest], broker.match_batch(rest)
-            found.ids.update(zip(names, report.ids(), strict=True))
-            found.results.update(zip(names, report.results(), strict=True))
-            found.letters = [*found.letters, *report.dead_letters(names)]
+            found.extend(Matches.of_batch(broker, rest, shares))
         is_failing = any(letter.subscription_id is not None for letter in found.letters)
         self._careful_calls = _CAREFUL_CALLS if is_failing else max(self._careful_calls - 1, 0)
         return found

@@ -204,3 +204,11 @@ def recipients(connection: sa.Connection, document: int, *, with_held: bool = Tr
     written = list(connection.scalars(rows.order_by(_notification.number)))
     known = set(written)
     return written + [name for name in later if name not in known]
+
+
+def resolve_letter(database: Database, dead_letter: int, rows: Sequence[Row]) -> None:
+    """Replace a dead letter by the notifications that it stood for, unless they exist. Concurrent calls write once."""
+    with database.writing() as connection:
+        if connection.execute(sa.delete(tables.dead_letter).filter_by(number=dead_letter)).rowcount:
+            new = [row for row in rows if row[2] not in recipients(connection, row[0] or 0)]
+            append(connection, Backlog.read(connection), new, ())

@@ -141,14 +141,16 @@ class Transaction:
         for document in new:
             name, number = document.document_id, numbers[document.document_id]
             complete, results = caused.get(name, []), found.results.get(name, {})
-            matched = found.ids.get(name) or [each.subscription_id for each in complete if each.document_id == name]
+            covered = [each.subscription_id for each in complete if each.document_id == name]
+            plain = found.ids.get(name, ())
+            matched = [*covered, *plain] if covered else plain
             ids = self.policy.select(document, matched)
-            if complete and ids is matched:
-                ids = ()
-            elif complete:
-                chosen, covered = set(ids), set(matched)
+            if ids is matched:
+                ids = plain
+            elif covered:
+                chosen, has_row = set(ids), set(covered)
                 complete = [each for each in complete if each.document_id != name or each.subscription_id in chosen]
-                ids = [each for each in ids if each not in covered]
+                ids = [each for each in ids if each not in has_row]
             notified[name] = (*[each.subscription_id for each in complete], *ids)
             if complete or results:
                 own = _rows(complete, numbers) + [(number, name, each, results.get(each), None) for each in ids]

@@ -89,6 +89,10 @@ class StoredSubscription:
     """When the last one did."""
     silence_told_at: datetime | None
     """When its owner was told that nothing matches any more."""
+    suspended_at: datetime | None = None
+    """Since when it is not matched; registering it again ends that."""
+    suspended_reason: str | None = None
+    """Why."""
 
     @property
     def wishes(self) -> Delivery:
@@ -98,7 +102,8 @@ class StoredSubscription:
     def is_the_same(self, subscription: Subscription, wishes: Delivery, delay: timedelta | None) -> bool:
         """Whether registering this would change nothing."""
         seconds = None if delay is None else delay.total_seconds()
-        return (self.subscription, self.wishes, self.delay_seconds) == (subscription, wishes, seconds)
+        is_equal = (self.subscription, self.wishes, self.delay_seconds) == (subscription, wishes, seconds)
+        return is_equal and self.suspended_at is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +260,13 @@ class StoredLetter:
     """When it happened."""
     has_payload: bool
     """Whether the document can be published again from here."""
+    document: int | None = None
+    """The number of the document, if it is stored."""
+
+    @property
+    def can_retry(self) -> bool:
+        """Whether it is about a subscription that was undecided on a stored document."""
+        return self.document is not None and self.subscription_id is not None and self.endpoint is None
 
 
 @dataclass(frozen=True, slots=True)

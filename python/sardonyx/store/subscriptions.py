@@ -27,8 +27,11 @@ from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import Database
+from sardonyx.store.db.database import Database, has_tenants, is_in_force
+from sardonyx.store.db.prefixes import prefix_of
 from sardonyx.store.documents import LONGEST_NAME, is_storable
+from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in
+from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions
 from sardonyx.subscriptions.duplicates import Registered, replaced
@@ -81,6 +84,12 @@ class RegistrationPolicy:
     """What may be wrong with subscribing to a stream, given whether the subscription has an area."""
     publish_refusal: Callable[[str], str | None] | None = None
     """Why a join must not `PUBLISH` to a stream, if it must not."""
+    scope: Scope = EVERYTHING
+    """Whose ids the rows have."""
+    default_stream: str | None = None
+    """The stream of rows that name none."""
+    admit: Callable[[Holdings, pa.Table], Iterable[tuple[int, SardonyxError]]] | None = None
+    """The rows that their tenant may not register, given with their stored ids and effective options."""
 
 
 class Registration:
@@ -98,6 +107,7 @@ class Registration:
             policy.check_area(delivery.area)
         self._database, self._policy = database, policy
         self._options = {"delay_seconds": delay and delay.total_seconds(), **asdict(delivery or Delivery())}
+        self._options["endpoint"] = policy.scope.stored(self._options["endpoint"])
         self._batches: list[Registered] = []
         self._refused: list[DeadLetter] = []
         self._warnings: list[str] = []
@@ -181,9 +191,11 @@ class Registration:
         """The rows with their language, their stream's prefixes and their own options."""
         columns: dict[str, Any] = {name: fields[name] for name in FIELDS}
         columns["language"] = pc.fill_null(fields["language"], "xpath")
+        if self._policy.default_stream is not None:
+            columns["stream"] = pc.fill_null(fields["stream"], self._policy.default_stream)
         for stream, prefixes in self._policy.namespaces.items():
             for language in (*FILTER_LANGUAGES, "xquery", "xscl"):
-                applies = pc.and_(pc.equal(fields["stream"], stream), pc.equal(columns["language"], language))
+                applies = pc.and_(pc.equal(columns["stream"], stream), pc.equal(columns["language"], language))
                 default = pc.if_else(applies, json.dumps(dict(prefixes(language))), None)
                 columns["namespaces"] = pc.coalesce(columns["namespaces"], default)
         for name, type_ in ((each.name, each.type) for each in (*OPTIONS, OMITTED)):
@@ -192,11 +204,12 @@ class Registration:
         return pa.table(columns)
 
     def _invalid_fields(self, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        longest = LONGEST_NAME - len(self._policy.scope.prefix)
         for name in ("subscription_id", "query", "stream"):
             wrong = pc.match_substring(table[name], "\0")
             if name != "query":
-                wrong = pc.or_(wrong, pc.greater(pc.binary_length(table[name]), LONGEST_NAME))
-            reason = f"has a NUL character or more than {LONGEST_NAME} bytes, which the store cannot hold"
+                wrong = pc.or_(wrong, pc.greater(pc.binary_length(table[name]), longest))
+            reason = f"has a NUL character or more than {longest} bytes, which the store cannot hold"
             yield from _invalid(wrong, f"{name} {reason}")
         is_delayed = pc.or_(pc.is_valid(table["delay_seconds"]), self._options["delay_seconds"] is not None)
         yield from _invalid(pc.and_(is_delayed, pc.equal(table["language"], "xscl")), "a join cannot have a delay")
@@ -225,22 +238,52 @@ class Registration:
                 if stream is not None and (reason := refusal(stream)):
                     yield row, InvalidFieldError(reason)
 
-    def _refuse(self, batch: SubscriptionBatch, row: int, error: SardonyxError) -> None:
-        name = batch.table["subscription_id"][row].as_py()
+    def _refuse(
+        self, batch: SubscriptionBatch, row: int, error: SardonyxError, shown: Callable[[str], str] = str
+    ) -> None:
+        name = shown(batch.table["subscription_id"][row].as_py())
         self._refused.append(replace(tabular.rejection(batch, row, error), subscription_id=name))
+
+    def _qualified(self, table: pa.Table) -> pa.Table:
+        """Staged rows with their ids as they are stored."""
+        scope = self._policy.scope
+        if scope.tenant is None:
+            return table
+        columns = {name: table[name] for name in _STAGED.names}
+        for name in ("subscription_id", "endpoint", "stream"):
+            columns[name] = pc.binary_join_element_wise(scope.prefix, table[name], "")
+        is_shared = pc.is_in(table["stream"], pa.array(scope.tenant.streams, pa.string()))
+        columns["stream"] = pc.if_else(is_shared, table["stream"], columns["stream"])
+        return pa.table(columns, schema=_STAGED)
+
+    def _not_admitted(self, connection: sa.Connection, table: pa.Table) -> Iterable[tuple[int, SardonyxError]]:
+        if self._policy.admit is None:
+            return ()
+        for name in ("endpoint", "delay_seconds"):
+            if self._options[name] is not None:
+                filled = pc.fill_null(table[name], self._options[name])
+                table = table.set_column(table.column_names.index(name), name, filled)
+        return self._policy.admit(Holdings(connection), table)
+
+    def _unknown_endpoints(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        if missing := _missing_endpoints(connection, table["endpoint"].unique().to_pylist()):
+            for row, name in enumerate(table["endpoint"].to_pylist()):
+                if name in missing:
+                    yield row, InvalidFieldError(f"there is no endpoint {self._policy.scope.shown(name)!r}")
 
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
-            checks = (_unknown_endpoints, _delayed_joins, self._cycles) if self._policy.checks_references else ()
-            if checks and _missing_endpoints(connection, [self._options["endpoint"]]):
-                raise InvalidFieldError(f"there is no endpoint {self._options['endpoint']!r}")
+            checks = (self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted)
+            shown = self._policy.scope.shown
+            if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
+                raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             for part in parts:
-                table, cleared = self._with_kept(connection, pa.Table.from_batches([part]))
-                for check in checks:
+                table, cleared = self._with_kept(connection, self._qualified(pa.Table.from_batches([part])))
+                for check in checks if self._policy.checks_references else ():
                     if errors := dict(check(connection, table)):
                         for row, error in errors.items():
-                            self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error)
+                            self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
                 _upsert(connection, incoming, table, version, self._options)
                 if self._policy.stream_warning:
@@ -248,7 +291,7 @@ class Registration:
                 for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
                     for name in cleared.get(subscription_id, ()):
                         self._cleared[name] += 1
-                        self._first_cleared.setdefault(name, subscription_id)
+                        self._first_cleared.setdefault(name, shown(subscription_id))
         return version
 
     def _note_streams(self, table: pa.Table) -> None:
@@ -283,12 +326,20 @@ class Registration:
         return None if locate is None else lambda row: locate(staged["row"][row].as_py())
 
     def _cycles(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
-        if pc.any(pc.equal(table["language"], "xscl")).as_py():
+        """Among the operator's joins; those of a tenant have streams of their own, which `admit` checks."""
+        rows = pc.indices_nonzero(pc.equal(table["language"], "xscl").combine_chunks()).to_pylist()
+        prefixes = {row: prefix_in(table["subscription_id"][row].as_py()) for row in rows}
+        names = {prefix[1:-1] for prefix in prefixes.values() if prefix}
+        tenants = {Scope(each).prefix for each in Holdings(connection).tenants(names)} if names else set()
+        if rows := [row for row in rows if prefixes[row] not in tenants]:
             index = self._policy.judge()
             joins = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
-            for stored in as_tables(connection, joins.order_by(_subscription.version), tabular.SCHEMA):
+            joins = joins.where(is_in_force(connection)).order_by(_subscription.version)
+            for stored in as_tables(connection, joins, tabular.SCHEMA):
                 index.register(stored)
-            yield from _compile(index, table)
+            # A row that replaces a join by a filter may break a cycle.
+            index.unregister(table.filter(pc.not_equal(table["language"], "xscl"))["subscription_id"].to_pylist())
+            yield from ((rows[at], error) for at, error in _compile(index, table.take(rows)))
 
 
 def _stored(connection: sa.Connection, ids: Sequence[str], fields: Iterable[str]) -> Iterator[Sequence[Any]]:
@@ -328,13 +379,6 @@ def _invalid(is_wrong: Any, message: str) -> Iterator[tuple[int, SardonyxError]]
     return ((row, InvalidFieldError(message)) for row in rows)
 
 
-def _unknown_endpoints(connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
-    if missing := _missing_endpoints(connection, table["endpoint"].unique().to_pylist()):
-        for row, name in enumerate(table["endpoint"].to_pylist()):
-            if name in missing:
-                yield row, InvalidFieldError(f"there is no endpoint {name!r}")
-
-
 def _delayed_joins(_connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
     is_wrong = pc.and_(pc.is_valid(table["delay_seconds"]), pc.equal(table["language"], "xscl"))
     return _invalid(is_wrong, "a join cannot have a delay; clear the stored one with an empty delay_seconds")
@@ -346,19 +390,24 @@ def _missing_endpoints(connection: sa.Connection, names: Iterable[str | None]) -
     return wanted and wanted - set(connection.scalars(found))
 
 
+def next_version(connection: sa.Connection) -> int:
+    """Begin a change of subscriptions. Other writers wait here, so that versions are committed in their order."""
+    current = tables.store.c.version
+    bump = sa.update(tables.store).values(version=current + 1).returning(current)
+    version: int = connection.execute(bump).scalar_one()
+    notifications.flush(connection)  # to the endpoints that subscriptions had until now
+    return version
+
+
 @contextmanager
 def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause, int]]:
     """A transaction, its temporary table for incoming rows, and its version."""
-    current = tables.store.c.version
     columns = ", ".join(f"{name} {_subscription[name].type.compile(database.engine.dialect)}" for name in _COLUMNS)
     # The database may have a table of this name that is not ours.
     schema = "temp" if database.engine.dialect.name == "sqlite" else "pg_temp"
     with database.writing() as connection:
         connection.exec_driver_sql(f"CREATE TEMPORARY TABLE sardonyx_incoming ({columns})")
-        # Other writers wait here, so that versions are committed in their order.
-        bump = sa.update(tables.store).values(version=current + 1).returning(current)
-        version = connection.execute(bump).scalar_one()
-        notifications.flush(connection)  # to the endpoints that subscriptions had until now
+        version = next_version(connection)
         yield connection, sa.table("sardonyx_incoming", *map(sa.column, _COLUMNS), schema=schema), version
         connection.exec_driver_sql(f"DROP TABLE {schema}.sardonyx_incoming")
 
@@ -384,8 +433,23 @@ def _upsert(
     statement = insert(tables.subscription).from_select(columns, rows)
     replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
     replacing["changed_at"] = sa.func.current_timestamp()
+    if can_isolate := has_tenants(connection):
+        replacing |= dict.fromkeys(("is_isolated", "suspended_at", "suspended_reason"))
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
+    if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
+        _isolate(connection, version)
     connection.execute(sa.delete(incoming))
+
+
+def _isolate(connection: sa.Connection, version: int) -> None:
+    """Keep tenants' new joins, and the readers of their derived streams, out of the shared index."""
+    known = tables.subscription.c
+    prefix = prefix_of(known.subscription_id)
+    name = sa.func.substr(prefix, 2, sa.func.length(prefix) - 2, type_=sa.Text)
+    is_tenants = sa.exists().where(tables.tenant.c.tenant_id == name) & known.subscription_id.like("@%:%")
+    is_derived = (prefix_of(known.stream) == prefix) & (known.stream != prefix + NOTICES)
+    isolated = sa.update(tables.subscription).where(known.version == version, (known.language == "xscl") | is_derived)
+    connection.execute(isolated.where(is_tenants).values(is_isolated=True))
 
 
 def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnElement[bool]) -> None:
@@ -393,6 +457,6 @@ def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnEl
     known = tables.subscription.c
     columns = [*FIELDS, "delay_seconds", "version", "endpoint"]
     rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
-        known.delay_seconds.is_not(None), changing
+        known.delay_seconds.is_not(None), is_in_force(connection), changing
     )
     connection.execute(sa.insert(tables.former_subscription).from_select([*columns, "until_version"], rows))

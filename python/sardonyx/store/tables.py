@@ -455,9 +455,9 @@ for _table, _id, _order in (
     (dead_letter, "subscription_id", "number"),
     (endpoint, "endpoint_id", "endpoint_id"),
 ):
-    _is_set = has_prefix(_table.c[_id])
+    _is_owned = has_prefix(_table.c[_id])
     _key = (prefix_of(_table.c[_id]), _table.c[_order])
-    Index(f"sardonyx_{_table.name}_prefix", *_key, sqlite_where=_is_set, postgresql_where=_is_set)
+    Index(f"sardonyx_{_table.name}_prefix", *_key, sqlite_where=_is_owned, postgresql_where=_is_owned)
 
 join_snapshot = Table(
     "sardonyx_join_snapshot",

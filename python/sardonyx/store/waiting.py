@@ -24,9 +24,9 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
 from sardonyx.store.contents import as_notifications, share_results
-from sardonyx.store.db.database import Database, has_extras, may_drain, version_of
+from sardonyx.store.db.database import Database, has_extras, is_in_force, may_drain, version_of
 from sardonyx.store.documents import write_letters
-from sardonyx.store.matching import Select
+from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release
 from sardonyx.subscriptions.tabular import SCHEMA
 
@@ -59,6 +59,7 @@ class _Delayed(NamedTuple):
 _Recipient = tuple[_Delayed, str | None]
 """A subscription with its result."""
 BeforeCommit = Callable[[sa.Connection, int], None]
+MatcherOf = Callable[[Broker, Callable[[str], str]], Matcher]
 
 
 def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int, delay: float | None) -> None:
@@ -76,6 +77,7 @@ def match_waiting(
     *,
     result_copies_bytes: int | None = None,
     before_commit: BeforeCommit | None = None,
+    matcher_of: MatcherOf | None = None,
 ) -> PublishReport:
     """Make the notifications of subscriptions whose delay is over, for all documents since their last time.
 
@@ -84,7 +86,8 @@ def match_waiting(
     documents before count as well. If it is interrupted, the next call goes on. `select` is called for each document in
     turn, and names the delayed subscriptions to notify. `settings` are those of the broker that matches, and
     `result_copies_bytes` is the service's setting. `before_commit` is called in each transaction that has matched
-    documents, with its connection and the highest of their numbers.
+    documents, with its connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the
+    broker of one pass, and a function from that broker's ids to those of the store.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -99,7 +102,7 @@ def match_waiting(
             due.add(Backlog.read(connection).shortest_delay or 0)
     if not due:
         return PublishReport((), (), 0)
-    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit)
+    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit, matcher_of)
     matching.match_all()
     matching.release_due()
     former = tables.former_subscription
@@ -139,9 +142,10 @@ def catch_up(
     *,
     result_copies_bytes: int | None = None,
     before_commit: BeforeCommit | None = None,
+    matcher_of: MatcherOf | None = None,
 ) -> None:
     """Match all waiting documents now, and hold their notifications; otherwise as `match_waiting`."""
-    _Round(store, set(), select, settings, result_copies_bytes, before_commit).match_all()
+    _Round(store, set(), select, settings, result_copies_bytes, before_commit, matcher_of).match_all()
 
 
 def _due_delays(connection: sa.Connection) -> set[float]:
@@ -168,7 +172,8 @@ def _subscriptions(
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
-    current = sa.select(*(known.get(name, never) for name in _DELAYED.names)).where(known.delay_seconds.is_not(None))
+    current = sa.select(*(known.get(name, never) for name in _DELAYED.names))
+    current = current.where(known.delay_seconds.is_not(None), is_in_force(connection))
     earlier = sa.select(*(former[name] for name in _DELAYED.names)).where(former.until_version > since)
     asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
     broker, delayed = Broker(settings), list[_Delayed]()
@@ -190,6 +195,7 @@ class _Round:
         settings: BrokerSettings | None,
         result_copies_bytes: int | None,
         before_commit: BeforeCommit | None = None,
+        matcher_of: MatcherOf | None = None,
         only_overtaken: bool = False,
     ) -> None:
         self._before_commit, self._only_overtaken = before_commit, only_overtaken
@@ -206,7 +212,13 @@ class _Round:
                 if self._parts
                 else (Broker(settings), [])
             )
+        self._matcher = matcher_of and matcher_of(self._broker, self._stored_id)
         self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
+
+    def _stored_id(self, place: str) -> str:
+        """A replaced subscription has its version appended, so that it is not taken for its successor."""
+        each = self._delayed[int(place)]
+        return each.subscription_id + ("" if each.until_version == _NEVER else f"\n{each.version}")
 
     @cached_property
     def _by_id(self) -> dict[str, list[_Delayed]]:
@@ -239,11 +251,11 @@ class _Round:
         asked = sa.select(tables.document, _waiting.first_version, _waiting.last_version).join(tables.waiting_document)
         with self._store.reading() as connection:
             documents = connection.execute(asked.where(_document.number.in_(numbers)).order_by(_document.number)).all()
-        report = self._broker.match_batch(
-            [each.payload for each in documents],
-            streams=[each.stream or None for each in documents],
-            arrival=[each.received_at for each in documents],
-        )
+        given = [
+            Document(str(at), each.payload, each.stream or None, arrival=each.received_at)
+            for at, each in enumerate(documents)
+        ]
+        matches = self._matcher(given) if self._matcher else Matches.of_batch(self._broker, given)
         logged, faults = tables.notification.c, tables.dead_letter.c
         with self._store.writing() as connection:
             own = _lock(connection, numbers) if self._only_overtaken else _take(connection, numbers)
@@ -253,9 +265,9 @@ class _Round:
             pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
             known = {(number, name) for number, name in connection.execute(pairs)}
             found: list[dict[str, Any]] = []
-            for document, places, results in zip(documents, report.ids(), report.results(), strict=True):
+            for at, document in enumerate(documents):
                 if document.number in own:
-                    recipients = self._recipients(document, places, results)
+                    recipients = self._recipients(document, matches.ids[str(at)], matches.results[str(at)])
                     new = [each for name, each in recipients.items() if (document.number, name) not in known]
                     found += self._rows(connection, document, new)
             can_hold = not self._only_overtaken and _can_hold(connection)
@@ -267,7 +279,7 @@ class _Round:
                 return
             unreadable = sa.select(faults.document).where(faults.document.in_(own), faults.subscription_id.is_(None))
             reported = set(connection.scalars(unreadable))
-            letters = [each for each in self._letters(report.dead_letters(), documents, reported) if each[0] in own]
+            letters = [each for each in self._letters(matches.letters, documents, reported) if each[0] in own]
             write_letters(connection, letters)
             if own and self._before_commit is not None:
                 self._before_commit(connection, max(own))

@@ -42,7 +42,18 @@ _T = TypeVar("_T")
 
 SERVICE_FIELDS = ("endpoint", "area", "delay_seconds", "expect_every_seconds")
 """What only the service acts on. Readers give them as text: null if a row lacks the field, empty for "none"."""
-IGNORED_FIELDS = frozenset(("description", "number", "changed_at", "match_count", "last_matched_at", "silence_told_at"))
+IGNORED_FIELDS = frozenset(
+    (
+        "description",
+        "number",
+        "changed_at",
+        "match_count",
+        "last_matched_at",
+        "silence_told_at",
+        "suspended_at",
+        "suspended_reason",
+    )
+)
 """A comment, and the read-only fields of the service's responses."""
 _COLUMNS = ("id", *FIELDS)
 KNOWN_FIELDS = frozenset((*_COLUMNS, *SERVICE_FIELDS, *IGNORED_FIELDS))

@@ -311,6 +311,17 @@ impl Index {
         })
     }
 
+    fn join_extent(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<(Vec<String>, Option<i64>)>> {
+        work(py, || {
+            let view = self.subscriptions.view();
+            Ok(view.joins.find(subscription_id).map(|join| {
+                let keys = join.steps.iter().map(|step| &view.joins.queries()[*step].key);
+                let window = keys.filter(|key| key.left.is_some()).map(|key| key.window).max().unwrap_or(0);
+                (join.reads.iter().map(ToString::to_string).collect(), (window != i64::MAX).then_some(window))
+            }))
+        })
+    }
+
     fn ids(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let ids = work(py, || Ok(self.subscriptions.view().ids().map(Some).collect::<StringArray>()))?;
         to_pyarrow(py, &ids)
@@ -335,7 +346,7 @@ impl Index {
     ) -> PyResult<Vec<String>> {
         let matcher = Matcher::named(matcher)?;
         let answers =
-            work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, Some(matcher)))?;
+            work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, Some(matcher), 1))?;
         Ok(answers.ids.into_iter().map(|(id, _)| id).collect())
     }
 
@@ -347,10 +358,11 @@ impl Index {
         stream: Option<&str>,
         arrival_us: Option<i64>,
     ) -> PyResult<Named<'py>> {
-        Ok(work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, None))?.named(py))
+        Ok(work(py, || self.answers(&self.subscriptions.view(), &payload, stream, arrival_us, None, 1))?.named(py))
     }
 
-    #[pyo3(signature = (payload, stream, matcher, view, arrival_us=None))]
+    #[pyo3(signature = (payload, stream, matcher, view, arrival_us=None, sharing=1))]
+    #[allow(clippy::too_many_arguments)] // they are Python's
     fn results<'py>(
         &self,
         py: Python<'py>,
@@ -359,9 +371,10 @@ impl Index {
         matcher: &str,
         view: &View,
         arrival_us: Option<i64>,
+        sharing: u64,
     ) -> PyResult<Named<'py>> {
         let matcher = Matcher::named(matcher)?;
-        Ok(work(py, || self.answers(&view.0, &payload, stream, arrival_us, Some(matcher)))?.named(py))
+        Ok(work(py, || self.answers(&view.0, &payload, stream, arrival_us, Some(matcher), sharing))?.named(py))
     }
 
     #[pyo3(signature = (payload, stream=None, matcher="inverted", node_limit=1000, arrival_us=None))]
@@ -380,9 +393,9 @@ impl Index {
             let snapshot = &view.filters;
             let document = self.parsers.parse(&payload, arrival_us)?;
             let source = payload.source()?;
-            let matches = self.match_one(snapshot, &document, stream, matcher)?;
+            let matches = self.match_one(snapshot, &document, stream, matcher, 1)?;
             let mut found = self.selected_nodes(snapshot, &document, &source, &matches, node_limit)?;
-            let answers = self.transform_one(&view.transformations, &document, stream)?;
+            let answers = self.transform_one(&view.transformations, &document, stream, 1)?;
             found.extend(answers.ids.into_iter().map(|(id, _)| (id, Vec::new())));
             Ok(found)
         })?;

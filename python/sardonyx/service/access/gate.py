@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
+from contextlib import AsyncExitStack
+from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 
@@ -10,11 +13,15 @@ from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.responses import HTMLResponse
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.routing import BaseRoute, Match
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from sardonyx.errors import QuotaError
 from sardonyx.service.access.bodies import Body, BodyLimit, MemoryBudget, Reservation
 from sardonyx.service.access.keys import needed
+from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from sardonyx.service.access.validation import check_url, checked_body
+from sardonyx.service.account import Account
 from sardonyx.service.problems import Problem, problem_of
 
 if TYPE_CHECKING:
@@ -43,15 +50,16 @@ register_url_convertor("text", _AnyText())
 class Gate:
     """Lets through what has a key and is not too large; as ASGI middleware."""
 
-    def __init__(self, app: ASGIApp, service: Service) -> None:
+    def __init__(self, app: ASGIApp, service: Service, routes: Sequence[BaseRoute] = ()) -> None:
+        """`routes` are those of the application, in the order in which it tries them."""
         self._app = app
+        self._routes = routes
         self._service = service
         limits, document_bytes = service.settings.limits, service.settings.broker.limits.document_bytes
         self._budget = MemoryBudget(limits.buffered_bytes)
         self._document = BodyLimit(document_bytes, "broker.limits.document_bytes", 1)
         # Escaping makes a document longer as a JSON line.
         self._batch = self._document._replace(size=2 * document_bytes)
-        self._import = BodyLimit(limits.import_bytes, "limits.import_bytes", 0)  # goes to a file
         self._fields = BodyLimit(limits.body_bytes, "limits.body_bytes", _PARSED_WEIGHT)
         self._sign_in = _SIGN_IN.format(root=service.settings.root_path)
 
@@ -67,23 +75,27 @@ class Gate:
         routed = scope
         if (root := scope.get("root_path")) and scope["path"].startswith(f"{root}/"):
             routed = {**scope, "path": scope["path"].removeprefix(root)}  # as the routes of a mounted app see it
-        try:
-            self._check_key(routed, headers)
-            check_url(routed)
-            receive = await self._limited(routed, headers, receive, memory)
-        except (HTTPException, ClientDisconnect) as error:
-            response = problem_of(error).response()
-            if response.status_code == 401 and "text/html" in headers.get("accept", ""):
-                response = HTMLResponse(self._sign_in, 401, {"WWW-Authenticate": "Bearer"})
-            await response(scope, receive, send)
-        else:
-            await self._app(scope, receive, send)
-        finally:
-            memory.release()
+        async with AsyncExitStack() as turn:
+            try:
+                self._check_key(routed, headers, partial(self._rule, scope))
+                check_url(routed)
+                if (throttle := scope["state"].get("account", self._service).throttle) is not None:
+                    await turn.enter_async_context(throttle.turns)
+                    send = partial(_end_turn, turn, send)
+                receive = await self._limited(routed, headers, receive, memory)
+            except (HTTPException, ClientDisconnect, QuotaError) as error:
+                response = problem_of(error).response()
+                if response.status_code == 401 and "text/html" in headers.get("accept", ""):
+                    response = HTMLResponse(self._sign_in, 401, {"WWW-Authenticate": "Bearer"})
+                await response(scope, receive, send)
+            else:
+                await self._app(scope, receive, send)
+            finally:
+                memory.release()
 
     async def _limited(self, scope: Scope, headers: dict[str, str], receive: Receive, memory: Reservation) -> Receive:
         """The body as routes get it. Those that unpack it find `body_limit` and `memory` in `request.state`."""
-        limit = self._limit(scope["method"], scope["path"])
+        limit = self._limit(scope["method"], scope["path"], scope["state"].get("account", self._service))
         scope["state"]["body_limit"] = limit
         length = headers.get("content-length", "0")
         if length.isdecimal():
@@ -93,13 +105,13 @@ class Gate:
             return receive
         coding = ",".join(Headers(scope=scope).getlist("content-encoding")) if "content-encoding" in headers else ""
         body = scope["state"]["body"] = Body(receive, coding, limit, memory)
-        has_fields = limit is self._fields and scope["method"] != "GET"
+        has_fields = limit.setting == self._fields.setting and scope["method"] != "GET"
         return await checked_body(scope, body.receive) if has_fields else body.receive
 
-    def _check_key(self, scope: Scope, headers: dict[str, str]) -> None:
+    def _check_key(self, scope: Scope, headers: dict[str, str], rule: Callable[[], str]) -> None:
         method, path = scope["method"], scope["path"]
         wanted = needed(method, path)
-        if wanted is None:
+        if wanted is None or (not path.startswith("/v1/") and rule() == ANYBODY):
             return
         scheme, _, token = headers.get("authorization", "").strip().rpartition(" ")
         # Another scheme, such as Basic, is meant for a proxy.
@@ -113,20 +125,45 @@ class Gate:
             if secret and method not in ("GET", "HEAD") and not _is_own_page(headers):
                 raise Problem(403, "foreign_page", "a page of another site sent this request")
         key = self._service.keys.find(secret) if secret else None
-        if key is None:
+        account = None if key is None else self._service.account(key.tenant)
+        if key is None or account is None:
             hint = "sign in with the link that `sardonyx serve` prints, or send `Authorization: Bearer KEY`"
             raise Problem(401, "no_key", hint, {"WWW-Authenticate": "Bearer"})
+        if account.throttle is not None:
+            account.throttle.admit()
+            wanted = rule()
+            if wanted == OPERATOR:
+                raise Problem(403, "scope", f"a tenant's key cannot be used for {method} {path}")
         if not key.allows(wanted):
             raise Problem(403, "scope", f"the key allows {', '.join(sorted(key.scopes))}; this needs {wanted}")
-        if key.subscription_id is not None and not _is_feed(scope, key.subscription_id):
-            raise Problem(403, "scope", f"the key reads the feed of {key.subscription_id!r}, and nothing else")
-        # Open streams call `is_authorized` to notice that their key was revoked or has expired.
-        scope["state"].update(key=key, is_authorized=lambda: self._service.keys.find(secret) is not None)
+        if (feed := key.subscription_id) is not None and not _is_feed(scope, account.scope.shown(feed)):
+            raise Problem(403, "scope", f"the key reads the feed of {account.scope.shown(feed)!r}, and nothing else")
 
-    def _limit(self, method: str, path: str) -> BodyLimit:
+        def is_authorized() -> bool:
+            """Open streams call it to notice that their key is revoked or has expired, or their tenant has changed."""
+            return (
+                self._service.keys.find(secret) is not None and self._service.tenants.get(key.tenant) is account.owner
+            )
+
+        scope["state"].update(key=key, account=account, is_authorized=is_authorized)
+
+    def _rule(self, scope: Scope) -> str:
+        """The rule of the route that will get a request; `OPERATOR` if there is none."""
+        route = next((each for each in self._routes if each.matches(scope)[0] == Match.FULL), None)
+        return RULES.get(f"{scope['method']} {getattr(route, 'path', None)}", OPERATOR)
+
+    def _limit(self, method: str, path: str, account: Account) -> BodyLimit:
         if path.startswith("/v1/streams/"):
             return self._document if method == "PUT" else self._batch
-        return self._import if path == "/v1/subscriptions" else self._fields
+        if path == "/v1/subscriptions":  # goes to a file
+            return BodyLimit(account.owner.limits.import_bytes, "limits.import_bytes", 0)
+        return self._fields._replace(size=account.owner.limits.body_bytes)
+
+
+async def _end_turn(turn: AsyncExitStack, send: Send, message: Message) -> None:
+    """A tenant's turn ends when the response begins, which may be endless."""
+    await turn.aclose()
+    await send(message)
 
 
 def _is_feed(scope: Scope, subscription_id: str) -> bool:

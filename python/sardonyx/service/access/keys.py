@@ -14,6 +14,7 @@ from pathlib import Path
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.store import Store, keys
 from sardonyx.store.keys import Key
 from sardonyx.system import durable
@@ -32,20 +33,20 @@ _SESSION = timedelta(days=30)
 
 
 def needed(method: str, path: str) -> str | None:
-    """The scope that a request needs; None if anybody may make it.
+    """The scope that one of the operator's keys needs for a request; None if anybody may make it.
 
     >>> needed("PUT", "/v1/streams/alerts/documents/m1"), needed("DELETE", "/v1/keys/1"), needed("GET", "/healthz")
     ('publish', 'admin', None)
     """
     if path in ("/healthz", "/readyz", "/sign-in") or path.startswith("/static/"):
         return None
-    if path.startswith("/v1/keys"):
+    if path.startswith(("/v1/keys", "/v1/tenants")):
         return "admin"
     if method in ("GET", "HEAD", "OPTIONS") or path in ("/v1/explain", "/v1/backtest"):
         return "read"
     if path.startswith(("/v1/streams/", "/v1/dead-letters")):
         return "publish"
-    return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints")) else "admin"
+    return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints", "/v1/feeds")) else "admin"
 
 
 def read_key_file(path: Path) -> str:
@@ -74,8 +75,9 @@ class Keys:
         self._file = settings.data / "key"
         self._keys: dict[str, Key] = {}
         self._feed_keys: dict[str, set[int]] = {}
+        self._tenant_keys: dict[str, dict[int, Key]] = {}
         self._until_purge = 0
-        self._codes: set[str] = set()
+        self._codes: dict[str, Key | None] = {}
         self._changing = threading.Lock()
         # Of two processes that start in a new folder, both must know the key that stays in the file.
         with durable.file_lock(settings.data / ".key.lock"):
@@ -88,11 +90,15 @@ class Keys:
 
     def _cache(self, digest: str, key: Key) -> None:
         self._keys[digest] = key
+        if key.tenant is not None:
+            self._tenant_keys.setdefault(key.tenant, {})[key.number] = key
         if key.subscription_id is not None:
             self._feed_keys.setdefault(key.subscription_id, set()).add(key.number)
 
     def _evict(self, digest: str) -> None:
         key = self._keys.pop(digest, None)
+        if key is not None and key.tenant is not None:
+            del self._tenant_keys[key.tenant][key.number]
         if key is not None and key.subscription_id is not None:
             self._feed_keys[key.subscription_id].remove(key.number)
             if not self._feed_keys[key.subscription_id]:
@@ -105,22 +111,47 @@ class Keys:
     def find(self, secret: str) -> Key | None:
         """The key of this secret, if it is valid."""
         key = self._keys.get(_hash(secret))
-        is_valid = key is not None and (key.expires_at is None or key.expires_at > self._clock.now())
-        return key if is_valid else None
+        return key if key is not None and self._is_valid(key) else None
+
+    def _is_valid(self, key: Key) -> bool:
+        return key.expires_at is None or key.expires_at > self._clock.now()
+
+    def of_tenant(self, tenant: str) -> list[Key]:
+        """The valid keys of a tenant, oldest first."""
+        return list(filter(self._is_valid, list(self._tenant_keys.get(tenant, {}).values())))
 
     def make(
-        self, name: str, scopes: Iterable[str], expires_at: datetime | None = None, subscription_id: str | None = None
+        self,
+        name: str,
+        scopes: Iterable[str],
+        expires_at: datetime | None = None,
+        subscription_id: str | None = None,
+        *,
+        tenant: str | None = None,
+        parent: int | None = None,
+        most: int | None = None,
     ) -> str:
         """Make a key, and return its secret, which nobody can find out later.
 
-        With a `subscription_id` it reads the feed of this subscription alone, and goes with it. Raises `SettingsError`.
+        With a `subscription_id` it reads the feed of this subscription alone, and goes with it. Raises `SettingsError`,
+        and `QuotaError` if that feed, or else the `tenant`, has `most` keys already.
         """
         wanted = sorted(set(scopes))
         if not wanted or not set(wanted) <= SCOPES.keys():
             raise SettingsError(f"scopes are {', '.join(wanted) or 'none'}; they must be some of {', '.join(SCOPES)}")
         secret = "sx_" + secrets.token_urlsafe(32)
-        row = {"name": name, "scopes": " ".join(wanted), "expires_at": expires_at, "subscription_id": subscription_id}
+        row: dict[str, object] = {
+            "name": name,
+            "scopes": " ".join(wanted),
+            "expires_at": expires_at,
+            "subscription_id": subscription_id,
+        }
+        row |= {"tenant": tenant, "parent": parent}
         with self._changing:
+            if most is not None and self._count(tenant, subscription_id) >= most:
+                raise exceeded(
+                    "keys", most, "too many API keys" if subscription_id is None else "too many for one feed"
+                )
             # A purge scans all n keys, so it runs once in n insertions.
             self._until_purge -= 1
             if self._until_purge < 0:
@@ -130,13 +161,25 @@ class Keys:
             self._cache(_hash(secret), keys.insert(self._store, hash=_hash(secret), **row))
         return secret
 
+    def _count(self, tenant: str | None, subscription_id: str | None) -> int:
+        if subscription_id is not None:
+            return len(self._feed_keys.get(subscription_id, ()))
+        return sum(key.is_counted for key in self.of_tenant(tenant or ""))
+
     def remove(self, number: int) -> bool:
-        """Make a key invalid; False if there is none of this number."""
+        """Make a key invalid, and the browser sessions that began with it; False if there is none of this number."""
         with self._changing:
-            digest = keys.delete(self._store, number)
-            if digest is not None:
+            digests = keys.delete(self._store, number)
+            for digest in digests:
                 self._evict(digest)
-        return digest is not None
+        return bool(digests)
+
+    def remove_tenant(self, tenant: str, prefix: str) -> None:
+        """Make a tenant's keys invalid, and those for the feeds of the subscriptions with its prefix."""
+        for key in self.of_tenant(tenant):
+            self.remove(key.number)
+        for name in [name for name in list(self._feed_keys) if name.startswith(prefix)]:
+            self.forget(name)
 
     def forget(self, subscription_id: str) -> None:
         """Make the keys of a subscription's feed invalid."""
@@ -145,10 +188,10 @@ class Keys:
         for number in numbers:
             self.remove(number)
 
-    def sign_in_code(self) -> str:
-        """A code with which a browser can sign in once."""
+    def sign_in_code(self, key: Key | None = None) -> str:
+        """A code with which a browser can sign in once, with the rights of a key; by default as the operator."""
         code = secrets.token_urlsafe(24)
-        self._codes.add(code)
+        self._codes[code] = key
         return code
 
     def has_code(self, code: str) -> bool:
@@ -160,8 +203,15 @@ class Keys:
         with self._changing:
             if code not in self._codes:
                 return None
-            self._codes.remove(code)
-        return self.make("a browser", ["admin"], self._clock.now() + _SESSION), _SESSION
+            key = self._codes.pop(code)
+        expiry = self._clock.now() + _SESSION
+        if key is None:
+            return self.make("a browser", ["admin"], expiry), _SESSION
+        if key not in self._keys.values() or not self._is_valid(key):
+            return None
+        expiry = min(expiry, key.expires_at or expiry)
+        secret = self.make("a browser", key.scopes, expiry, tenant=key.tenant, parent=key.parent or key.number)
+        return secret, expiry - self._clock.now()
 
 
 def _hash(secret: str) -> str:

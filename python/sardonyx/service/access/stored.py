@@ -42,15 +42,18 @@ async def turn(request: Request, size_of: Callable[..., int], *arguments: Any) -
                 await asyncio.to_thread(release_memory)
 
 
-def turn_by_number(size_of: Callable[[int], int]) -> list[Any]:
-    """`turn` as the dependencies of a route with a `{number}`. It ends before the response is sent."""
+def turn_by_number(size_of: Callable[[Any, int], int]) -> list[Any]:
+    """`turn` as the dependencies of a route with a `{number}`, given a method of the request's account.
+
+    It ends before the response is sent.
+    """
 
     async def wait(request: Request) -> AsyncIterator[None]:
         try:
             number = _NUMBER.validate_python(request.path_params["number"])
         except ValueError:
             number = 0  # the route reports it
-        async with turn(request, size_of, number):
+        async with turn(request, size_of, request.state.account, number):
             yield
 
     return [Depends(wait, scope="function")]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.routing import BaseRoute
 
-from sardonyx.service.api import documents, endpoints, keys, notifications, operations, subscriptions, trials
+from sardonyx.service.api import documents, endpoints, keys, notifications, operations, subscriptions, tenants, trials
 from sardonyx.service.service import Service
 
 __all__ = ["routes"]
@@ -12,5 +12,14 @@ __all__ = ["routes"]
 
 def routes(service: Service) -> list[BaseRoute]:
     """All routes of the API."""
-    parts = (documents, subscriptions, trials, notifications, endpoints, keys, operations)
-    return [route for part in parts for route in part.router(service).routes]
+    routers = (
+        documents.router(service),
+        subscriptions.router(),
+        trials.router(),
+        notifications.router(service),
+        endpoints.router(),
+        keys.router(),
+        tenants.router(service),
+        operations.router(service),
+    )
+    return [route for router in routers for route in router.routes]

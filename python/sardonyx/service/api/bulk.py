@@ -17,11 +17,11 @@ from fastapi.responses import StreamingResponse
 from sardonyx.errors import MissingExtraError, SubscriptionFileError
 from sardonyx.inputs.charsets import header_codec
 from sardonyx.reports import RegisterReport
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.account import Account
 from sardonyx.service.api.models import ImportState, Refusal
 from sardonyx.service.imports import with_options
 from sardonyx.service.problems import Problem, documented
-from sardonyx.service.service import Service
-from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Delivery
 from sardonyx.store.keys import Key
 from sardonyx.store.records import StoredSubscription
@@ -54,7 +54,7 @@ _RATIO_FLOOR_BYTES = 32 << 20
 """`limits.import_ratio` does not apply below this size."""
 
 
-def router(service: Service) -> APIRouter:
+def router() -> APIRouter:
     """The routes of import and export."""
     routes = APIRouter(prefix="/v1", tags=["subscriptions"])
     # Imports take turns, so that their memory does not add up; small ones do not wait for large ones.
@@ -69,6 +69,7 @@ def router(service: Service) -> APIRouter:
         },
     )
     async def register_many(
+        account: Caller,
         request: Request,
         stream: Annotated[str | None, Query(description="The stream of those that name none.")] = None,
         endpoint: Annotated[str | None, Query(description="The endpoint of those that name none.")] = None,
@@ -82,12 +83,12 @@ def router(service: Service) -> APIRouter:
         with tempfile.TemporaryDirectory(prefix="sardonyx-import-") as folder:
             path, private = Path(folder, f"subscriptions{suffix}"), f"{Path(folder)}{os.sep}"
             try:
-                limits = await _receive(request, path, service.settings)
+                limits = await _receive(request, path, account)
                 options = ReadOptions(Defaults(stream=stream), for_service=True, charset=charset, limits=limits)
                 is_large = path.stat().st_size > _SMALL_BYTES
                 async with large if is_large else small:
                     try:
-                        report = await run_in_threadpool(_register, service, path, options, endpoint, request.state.key)
+                        report = await run_in_threadpool(_register, account, path, options, endpoint, request.state.key)
                     finally:
                         if is_large:
                             await run_in_threadpool(release_memory)
@@ -110,7 +111,9 @@ def router(service: Service) -> APIRouter:
         response_class=StreamingResponse,
         responses={**documented(), 200: {"content": {_JSON_LINES: {}}}},
     )
-    def export(stream: Annotated[str | None, Query(description="Only those of this stream.")] = None) -> Any:
+    def export(
+        account: Caller, stream: Annotated[str | None, Query(description="Only those of this stream.")] = None
+    ) -> Any:
         """Export subscriptions as JSON lines, the oldest first; `POST /v1/subscriptions` imports them again.
 
         It is no snapshot: a change made during the export may be in it or not.
@@ -119,10 +122,10 @@ def router(service: Service) -> APIRouter:
         def pages(page: list[StoredSubscription]) -> Iterator[bytes]:
             while page:
                 yield b"".join(map(_line, page))
-                page = service.subscriptions(stream=stream, after=page[-1].number, limit=_EXPORT_ROWS)
+                page = account.subscriptions(stream=stream, after=page[-1].number, limit=_EXPORT_ROWS)
 
         # The first page is read now, while a failure can still set the status.
-        first = service.subscriptions(stream=stream, limit=_EXPORT_ROWS)
+        first = account.subscriptions(stream=stream, limit=_EXPORT_ROWS)
         return StreamingResponse(pages(first), media_type=_JSON_LINES)
 
     return routes
@@ -137,35 +140,37 @@ def _format(content_type: str) -> tuple[str, str | None]:
     return _SUFFIXES[kind], None if codec == "utf-8" else codec
 
 
-def _limits(settings: ServiceSettings, uploaded: int) -> FileLimits:
-    limits = settings.limits
+def _limits(account: Account, uploaded: int) -> FileLimits:
+    limits = account.owner.limits
     by_ratio = Limit(max(_RATIO_FLOOR_BYTES, uploaded * limits.import_ratio), "limits.import_ratio")
     return FileLimits(
         rows=Limit(limits.import_rows, "limits.import_rows"),
         size=min(by_ratio, Limit(limits.import_unpacked_bytes, "limits.import_unpacked_bytes")),
         # An exported row has more than the PUT that made it: its id, every field, and the profile's prefixes.
-        row_size=Limit(max(limits.body_bytes, settings.broker.limits.query_bytes) + (1 << 16), "limits.body_bytes"),
+        row_size=Limit(
+            max(limits.body_bytes, account.settings.broker.limits.query_bytes) + (1 << 16), "limits.body_bytes"
+        ),
     )
 
 
-async def _receive(request: Request, path: Path, settings: ServiceSettings) -> FileLimits:
+async def _receive(request: Request, path: Path, account: Account) -> FileLimits:
     """Write the body to a file; returns the limits for its size before any `Content-Encoding` was decoded."""
-    limits = _limits(settings, 0)
+    limits = _limits(account, 0)
     with open(path, "wb") as file:
         async for part in request.stream():
             if part:
-                limits = _limits(settings, request.state.body.received)
+                limits = _limits(account, request.state.body.received)
                 ReadOptions(limits=limits).check(path, size=file.tell() + len(part))
                 await run_in_threadpool(file.write, part)
     return limits
 
 
-def _register(service: Service, path: Path, options: ReadOptions, endpoint: str | None, key: Key) -> RegisterReport:
+def _register(account: Account, path: Path, options: ReadOptions, endpoint: str | None, key: Key) -> RegisterReport:
     batches = read_file(READERS.get(path.suffix, read_arrow_stream), path, options)
-    return service.register_many(
+    return account.register_many(
         with_options(batches),
         Delivery(endpoint=endpoint),
-        max_refused=service.settings.limits.import_refusals,
+        max_refused=account.owner.limits.import_refusals,
         may_publish=key.allows("publish"),
     )
 

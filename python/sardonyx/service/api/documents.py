@@ -10,7 +10,9 @@ from fastapi import APIRouter, Path, Query, Request, Response
 from pydantic_core import to_json
 
 from sardonyx.model import is_unicode
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
+from sardonyx.service.account import Account
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.delivery.log import as_fields
@@ -52,15 +54,16 @@ def fields_of(published: Published) -> dict[str, Any]:
     return fields
 
 
-async def publish_upload(service: Service, upload: Upload) -> Response:
+async def publish_upload(account: Account, upload: Upload) -> Response:
     """Publish the documents of a request in one transaction. Raises `Problem`."""
+    account.require_publishing(upload.stream)
     if (plain := await upload.start()) is not None:
-        return Response(to_json(fields_of(await service.publish(plain))), media_type="application/json")
+        return Response(to_json(fields_of(await account.publish(plain))), media_type="application/json")
     async with upload.read():
         documents = [document for item in upload.items for document in item]
         # Archives and envelopes have no order of their own: an alert goes before its cancellation.
         order = causal_order(documents) if len(documents) > 1 and not upload.is_lines else range(len(documents))
-        published = await service.publish_many([documents[at] for at in order]) if documents else []
+        published = await account.publish_many([documents[at] for at in order]) if documents else []
     by_position = dict(zip(order, published, strict=True))
     results = (_result(by_position[at]) for at in range(len(documents)))
     responses = [_summary([next(results) for _ in item]) for item in upload.items]
@@ -103,6 +106,7 @@ def router(service: Service) -> APIRouter:
         openapi_extra={"requestBody": {"required": True, "content": xml}},
     )
     async def publish(
+        account: Caller,
         stream: Stream,
         document_id: Annotated[str, Path(min_length=1, max_length=1000, description="The publisher's name for it.")],
         request: Request,
@@ -113,7 +117,7 @@ def router(service: Service) -> APIRouter:
         The response comes once the document and its notifications are committed. The same bytes again are a duplicate
         and change nothing. Other bytes under the same id get 409, and malformed XML gets 422.
         """
-        return await publish_upload(service, Upload(service, request, _name(stream), document_id, timestamp))
+        return await publish_upload(account, Upload(service, request, _name(stream), document_id, timestamp))
 
     @routes.post(
         "/streams/{stream}/documents",
@@ -121,45 +125,48 @@ def router(service: Service) -> APIRouter:
         responses=documented(409, 429, 507),
         openapi_extra={"requestBody": {"required": True, "content": {**xml, **lines, **packed}}},
     )
-    async def publish_without_id(stream: Stream, request: Request, timestamp: Timestamp = None) -> Response:
+    async def publish_without_id(
+        account: Caller, stream: Stream, request: Request, timestamp: Timestamp = None
+    ) -> Response:
         """Publish a document under the id that the stream's profile finds in it, or else under its hash.
 
         Or publish many: a zip or tar archive, or `application/x-ndjson` lines with `payload` and optionally
         `document_id` and `timestamp`. The response is then a list, with a result or a problem for each member or line.
         """
-        return await publish_upload(service, Upload(service, request, _name(stream), None, timestamp))
+        return await publish_upload(account, Upload(service, request, _name(stream), None, timestamp))
 
     @routes.get("/documents", response_model=list[DocumentState], responses=documented())
     def documents(
+        account: Caller,
         stream: str | None = None,
         before: Annotated[Number | None, Query(description="The last number of the page before.")] = None,
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """The newest documents first."""
-        return service.documents(stream=stream, before=before, limit=limit)
+        return account.documents(stream=stream, before=before, limit=limit)
 
     @routes.get(
         "/documents/{number}",
-        dependencies=turn_by_number(service.document_size),
+        dependencies=turn_by_number(Account.document_size),
         response_class=Response,
         responses={**documented(404), 200: {"description": "The document", "content": xml}},
     )
-    def document(number: Number) -> Response:
+    def document(account: Caller, number: Number) -> Response:
         """The bytes of a document, as they were received."""
-        found = service.document(number)
+        found = account.document(number)
         if found is None:
             raise Problem(404, "unknown_document", f"there is no document of number {number}")
         return download(found.payload or b"", "application/xml", _UNSAFE, service.settings.data)
 
     @routes.get(
         "/documents/{number}/story",
-        dependencies=turn_by_number(service.document_size),
+        dependencies=turn_by_number(Account.document_size),
         response_model=StoryState,
         responses=documented(404),
     )
-    def story(number: Number) -> Any:
+    def story(account: Caller, number: Number) -> Any:
         """What happened to a document, from its arrival to its delivery."""
-        found = service.story(number)
+        found = account.story(number)
         if found is None:
             raise Problem(404, "unknown_document", f"there is no document of number {number}")
         return {
@@ -172,25 +179,29 @@ def router(service: Service) -> APIRouter:
 
     @routes.get("/dead-letters", response_model=list[LetterState], responses=documented())
     def dead_letters(
+        account: Caller,
         kind: str | None = None,
         before: Annotated[Number | None, Query(description="The last number of the page before.")] = None,
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """The newest dead letters first."""
-        return service.dead_letters(kind=kind, before=before, limit=limit)
+        return account.dead_letters(kind=kind, before=before, limit=limit)
 
     @routes.post(
         "/dead-letters/{number}",
-        dependencies=turn_by_number(service.dead_letter_size),
+        dependencies=turn_by_number(Account.dead_letter_size),
         response_model=PublishedState,
         response_model_exclude_unset=True,
         responses=documented(404, 409, 429, 507),
     )
-    async def replay(number: Number) -> Any:
-        """Publish the document of a dead letter again; if it is accepted, the dead letter is gone."""
-        published = await service.replay(number)
+    async def replay(account: Caller, number: Number) -> Any:
+        """Publish the document of a dead letter again, or match a subscription again that was undecided.
+
+        That uses its current query, alone on its tenant's budget. On success the dead letter is gone.
+        """
+        published = await account.replay(number)
         if published is None:
-            raise Problem(404, "unknown_dead_letter", f"there is no dead letter {number} that holds a document")
+            raise Problem(404, "unknown_dead_letter", f"there is no dead letter {number} that can be retried")
         fields = fields_of(published)
         return {**fields, "undecided": [{"source": None, **each} for each in fields.get("undecided", ())]}
 

@@ -8,6 +8,8 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query
 from fastapi.concurrency import run_in_threadpool
 
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.account import Account
 from sardonyx.service.api.models import (
     AttemptState,
     EndpointFields,
@@ -18,68 +20,69 @@ from sardonyx.service.api.models import (
 )
 from sardonyx.service.delivery import endpoints
 from sardonyx.service.problems import Problem, documented
-from sardonyx.service.service import Service
+from sardonyx.service.tenants.management import NAME
 
 __all__ = ["router"]
 
-Name = Annotated[str, Path(pattern=r"^[A-Za-z0-9._-]+$", max_length=100, description="The name of the endpoint.")]
+Name = Annotated[str, Path(pattern=rf"^(@{NAME}:)?[A-Za-z0-9._-]{{1,100}}$", description="The name of the endpoint.")]
 
 
-def router(service: Service) -> APIRouter:
+def router() -> APIRouter:
     """The routes of endpoints."""
     routes = APIRouter(prefix="/v1")
     tags: Any = ["endpoints"]
 
-    def known(endpoint_id: str) -> Any:
-        found = service.endpoint(endpoint_id)
+    def known(account: Account, endpoint_id: str) -> Any:
+        found = account.endpoint(endpoint_id)
         if found is None:
             raise Problem(404, "unknown_endpoint", f"there is no endpoint {endpoint_id!r}")
         return found
 
-    async def require(endpoint_id: str) -> None:
-        await run_in_threadpool(known, endpoint_id)
+    async def require(account: Account, endpoint_id: str) -> None:
+        await run_in_threadpool(known, account, endpoint_id)
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
     def read_all(
+        account: Caller,
         search: Annotated[str, Query(description="A text that the name or the URL contains.", max_length=500)] = "",
         unhealthy: Annotated[bool, Query(description="Only endpoints that are failing or paused.")] = False,
         after: Annotated[str, Query(description="The last name of the previous page.")] = "",
         limit: Annotated[int | None, Query(ge=1, le=1000, description="The page size. By default all.")] = None,
     ) -> Any:
         """Endpoints by name, without their secrets."""
-        found = service.endpoints(search, after=after, limit=limit, only_unhealthy=unhealthy)
+        found = account.endpoints(search, after=after, limit=limit, only_unhealthy=unhealthy)
         return [replace(each, secret=None) for each in found]
 
     @routes.get("/endpoints/{endpoint_id}", response_model=EndpointState, responses=documented(404), tags=tags)
-    def read(endpoint_id: Name) -> Any:
+    def read(account: Caller, endpoint_id: Name) -> Any:
         """An endpoint, and how delivery to it goes. Its secret is shown when it is made."""
-        return replace(known(endpoint_id), secret=None)
+        return replace(known(account, endpoint_id), secret=None)
 
     @routes.put("/endpoints/{endpoint_id}", response_model=EndpointState, responses=documented(), tags=tags)
-    async def put(endpoint_id: Name, fields: EndpointFields) -> Any:
+    async def put(account: Caller, endpoint_id: Name, fields: EndpointFields) -> Any:
         """Make an endpoint, which gets notifications from now on, or change one.
 
         Requests are signed as https://www.standardwebhooks.com says.
         A replaced secret signs for 7 more days by default.
         """
-        is_new = await run_in_threadpool(service.endpoint, endpoint_id) is None
-        made = await endpoints.put(service, endpoint_id, fields.url, secret=fields.secret, owner=fields.owner)
+        is_new = await run_in_threadpool(account.endpoint, endpoint_id) is None
+        made = await endpoints.put(account, endpoint_id, fields.url, secret=fields.secret, owner=fields.owner)
         return made if is_new else replace(made, secret=None)
 
     @routes.delete("/endpoints/{endpoint_id}", response_model=RemovedState, responses=documented(404, 409), tags=tags)
-    async def remove(endpoint_id: Name) -> Any:
+    async def remove(account: Caller, endpoint_id: Name) -> Any:
         """Remove an endpoint that no subscription uses. What still waited for it is not delivered any more."""
-        await require(endpoint_id)
-        user = await run_in_threadpool(service.user_of, endpoint_id)
+        await require(account, endpoint_id)
+        user = await run_in_threadpool(account.user_of, endpoint_id)
         if user is not None:
             raise Problem(409, "endpoint_in_use", f"the subscription {user!r} is delivered to it; change it first")
-        return {"undelivered": await endpoints.remove(service, endpoint_id)}
+        return {"undelivered": await endpoints.remove(account, endpoint_id)}
 
     @routes.post("/endpoints/{endpoint_id}/test", response_model=AttemptState, responses=documented(404), tags=tags)
-    async def test(endpoint_id: Name) -> Any:
+    async def test(account: Caller, endpoint_id: Name) -> Any:
         """Send a message of the type `test` now, and say what the endpoint answers."""
-        await require(endpoint_id)
-        answer = await service.delivery.test(endpoint_id)
+        await require(account, endpoint_id)
+        answer = await endpoints.test(account, endpoint_id)
         return {
             "endpoint": endpoint_id,
             "first_notification": 0,
@@ -91,29 +94,30 @@ def router(service: Service) -> APIRouter:
         }
 
     @routes.post("/endpoints/{endpoint_id}/pause", response_model=EndpointState, responses=documented(404), tags=tags)
-    async def pause(endpoint_id: Name) -> Any:
+    async def pause(account: Caller, endpoint_id: Name) -> Any:
         """Deliver nothing to an endpoint until it is resumed. Its notifications wait."""
-        await require(endpoint_id)
-        return replace(await endpoints.pause(service, endpoint_id), secret=None)
+        await require(account, endpoint_id)
+        return replace(await endpoints.pause(account, endpoint_id), secret=None)
 
     @routes.post("/endpoints/{endpoint_id}/resume", response_model=EndpointState, responses=documented(404), tags=tags)
-    async def resume(endpoint_id: Name, place: Place | None = None) -> Any:
+    async def resume(account: Caller, endpoint_id: Name, place: Place | None = None) -> Any:
         """End a pause, and go on where delivery stopped, or from any other place: what arrived is delivered again."""
-        await require(endpoint_id)
+        await require(account, endpoint_id)
         place = place or Place()
-        state = await endpoints.resume(service, endpoint_id, after=place.after, since=place.since, newest=place.newest)
+        state = await endpoints.resume(account, endpoint_id, after=place.after, since=place.since, newest=place.newest)
         return replace(state, secret=None)
 
     @routes.get(
         "/endpoints/{endpoint_id}/attempts", response_model=list[AttemptState], responses=documented(404), tags=tags
     )
     def attempts(
+        account: Caller,
         endpoint_id: Name,
         before: Annotated[Number | None, Query(description="The last number of the previous page.")] = None,
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """The requests to an endpoint, the newest first."""
-        known(endpoint_id)
-        return service.attempts(endpoint_id, limit, before=before)
+        known(account, endpoint_id)
+        return account.attempts(endpoint_id, limit, before=before)
 
     return routes

@@ -84,6 +84,8 @@ class SubscriptionState(SubscriptionFields):
     match_count: Number = Field(description="How many documents matched since, some minutes ago.")
     last_matched_at: datetime | None = Field(description="When the last one did.")
     silence_told_at: datetime | None = Field(description="When its owner was told that nothing matches any more.")
+    suspended_at: datetime | None = Field(default=None, description="Since when it is suspended, and not matched.")
+    suspended_reason: str | None = Field(default=None, description="Why.")
 
     @classmethod
     def of(cls, stored: StoredSubscription) -> Self:
@@ -202,6 +204,8 @@ class LetterState(Model):
     column: Number | None = Field(description="Column of the error, from 1.")
     refused_at: datetime = Field(description="When it happened.")
     has_payload: bool = Field(description="Whether the document can be published again from here.")
+    document: Number | None = Field(default=None, description="The number of the document, if it is stored.")
+    can_retry: bool = Field(default=False, description="Whether its subscription can be matched with it again.")
 
 
 class StoryState(Model):
@@ -327,6 +331,7 @@ class KeyFields(Model):
     name: str = Field(description="What it is for.", max_length=200)
     scopes: list[Literal["publish", "subscribe", "read", "admin"]] = Field(description="What it allows.", min_length=1)
     expires_at: datetime | None = Field(default=None, description="When it expires.")
+    tenant: str | None = Field(default=None, description="The tenant that it belongs to; null: the operator.")
 
 
 class KeyState(KeyFields):
@@ -334,6 +339,18 @@ class KeyState(KeyFields):
 
     number: Number = Field(description="Its number.")
     made_at: datetime = Field(description="When it was made.")
+
+
+class FeedFields(Model):
+    """A feed to be opened."""
+
+    subscription_id: str = Field(description="The subscription.")
+
+
+class NewFeed(Model):
+    """The address of a feed."""
+
+    url: str = Field(description="The URL, with its key. It is shown this once.")
 
 
 class NewKey(Model):

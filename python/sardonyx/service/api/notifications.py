@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import resource
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
-from typing import Annotated, Any, NamedTuple
+from collections.abc import AsyncGenerator, Callable, Sequence
+from typing import Annotated, NamedTuple
 
 from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.concurrency import run_in_threadpool
-from fastapi.responses import StreamingResponse
 from pydantic_core import to_json
-from starlette.types import Receive, Scope, Send
 
+from sardonyx.service.access.event_streams import EventStream
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
+from sardonyx.service.account import Account
 from sardonyx.service.api.models import NotificationState, Number
 from sardonyx.service.delivery import atom as feed
-from sardonyx.service.delivery.log import Entry
+from sardonyx.service.delivery.log import Entry, filter_of
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 
@@ -24,7 +24,6 @@ __all__ = ["router"]
 
 _QUIET_SECONDS = 15.0
 """So often an open stream says that it is there."""
-_MOST_STREAMS = 10_000
 
 Subscription = Annotated[str | None, Query(description="Only the notifications of this subscription.")]
 After = Annotated[Number, Query(description="The number of the last notification that you have.")]
@@ -41,6 +40,7 @@ def router(service: Service) -> APIRouter:
         responses={**documented(429), 200: {"content": {"application/x-ndjson": text}, "description": "Notifications"}},
     )
     async def read(
+        account: Caller,
         request: Request,
         subscription_id: Subscription = None,
         after: After = 0,
@@ -54,14 +54,18 @@ def router(service: Service) -> APIRouter:
         """
         after, gap, deleted = await _start(service, after)
         if follow:
-            return await _streaming(service, request, subscription_id, after, gap, deleted, _LINES)
-        key = None if subscription_id is None else ("subscription_id", subscription_id)
+            return _streaming(account, request, subscription_id, after, gap, deleted, _LINES)
         # Behind the end of the log others may still be writing smaller numbers.
-        found, now_deleted = await service.log.read(after, limit, key)
+        found, now_deleted = await service.log.read(after, limit, filter_of(account.scope, subscription_id))
         if now_deleted > max(deleted, after):
             gap = now_deleted
         headers = None if gap is None else {"Sardonyx-Gap": str(gap)}
-        return Response(b"[" + b",".join(entry.json for entry in found) + b"]", 200, headers, "application/json")
+        return Response(
+            b"[" + b",".join(entry.read_by(account.scope.prefix).json for entry in found) + b"]",
+            200,
+            headers,
+            "application/json",
+        )
 
     @routes.get(
         "/events",
@@ -69,6 +73,7 @@ def router(service: Service) -> APIRouter:
         responses={**documented(429), 200: {"content": {"text/event-stream": text}, "description": "Events"}},
     )
     async def events(
+        account: Caller,
         request: Request,
         subscription_id: Subscription = None,
         after: Annotated[
@@ -86,7 +91,7 @@ def router(service: Service) -> APIRouter:
         after, gap, deleted = await _start(service, after)
         if last_event_id == "0" and deleted:  # it connected while the log was empty
             gap = deleted
-        return await _streaming(service, request, subscription_id, after, gap, deleted, _EVENTS)
+        return _streaming(account, request, subscription_id, after, gap, deleted, _EVENTS)
 
     @routes.get(
         "/feed.atom",
@@ -98,6 +103,7 @@ def router(service: Service) -> APIRouter:
         },
     )
     async def atom(
+        account: Caller,
         request: Request,
         subscription_id: Annotated[str, Query(description="The subscription.")],
         key: Annotated[  # noqa: ARG001  the gate has read it
@@ -106,16 +112,16 @@ def router(service: Service) -> APIRouter:
         if_none_match: Annotated[list[str] | None, Header()] = None,
     ) -> Response:
         """The newest 50 notifications of a subscription, for any feed reader."""
-        if await run_in_threadpool(service.subscription, subscription_id) is None:
+        if await run_in_threadpool(account.subscription, subscription_id) is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
-        found = await run_in_threadpool(service.notifications, subscription_id=subscription_id, limit=50, newest=True)
+        found = await run_in_threadpool(account.notifications, subscription_id=subscription_id, limit=50, newest=True)
         tag = f'"{found[0].number if found else 0}"'
         # Weak comparison (RFC 9110, section 13.1.2): proxies that compress add "W/".
         if {tag, "*"} & {each.strip().removeprefix("W/") for each in ",".join(if_none_match or ()).split(",")}:
             return Response(status_code=304, headers={"ETag": tag})
-        async with turn(request, service.document_size, *(each.document for each in found)):
+        async with turn(request, account.document_size, *(each.document for each in found)):
             body = await run_in_threadpool(
-                feed.atom, service, subscription_id, found, str(request.base_url).rstrip("/")
+                feed.atom, account, subscription_id, found, str(request.base_url).rstrip("/")
             )
         return Response(body, media_type="application/atom+xml", headers={"ETag": tag})
 
@@ -167,13 +173,8 @@ _EVENTS = _Form(
 )  # fmt: skip
 
 
-def _most_streams() -> int:
-    """How many may be open: documents, the database and endpoints need files of this process, too."""
-    return min(_MOST_STREAMS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2)
-
-
-async def _streaming(
-    service: Service,
+def _streaming(
+    account: Account,
     request: Request,
     subscription_id: str | None,
     after: int,
@@ -182,30 +183,11 @@ async def _streaming(
     form: _Form,
 ) -> Response:
     """A response that goes on as long as somebody reads it."""
-    if service.open_streams >= _most_streams():
-        raise Problem(429, "too_many_streams", f"{service.open_streams:,} streams are open", {"Retry-After": "60"})
-    headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
-    parts = _follow(service, request, subscription_id, after, gap, deleted, form)
-    return _Stream(service, parts, media_type=form.kind, headers=headers)
-
-
-class _Stream(StreamingResponse):
-    """An endless answer, which counts as open from its first moment, whether or not its client is still there."""
-
-    def __init__(self, service: Service, parts: AsyncIterator[bytes], **options: Any) -> None:
-        super().__init__(parts, **options)
-        self._service = service
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        self._service.open_streams += 1
-        try:
-            await super().__call__(scope, receive, send)
-        finally:
-            self._service.open_streams -= 1
+    return EventStream(account, _follow(account, request, subscription_id, after, gap, deleted, form), form.kind)
 
 
 async def _follow(
-    service: Service,
+    account: Account,
     request: Request,
     subscription_id: str | None,
     after: int,
@@ -214,7 +196,9 @@ async def _follow(
     form: _Form,
 ) -> AsyncGenerator[bytes, None]:
     # Not before: if the client is gone already, this never begins, and nothing would end it.
-    follower = service.log.follow(subscription_id=subscription_id, after=after, deleted=deleted)
+    follower = account.service.log.follow(
+        subscription_id=subscription_id, after=after, deleted=deleted, scope=account.scope
+    )
     try:
         yield form.start(after) + (b"" if gap is None else form.write_gap(gap))
         while request.state.is_authorized():

@@ -40,7 +40,7 @@ class Shortcut:
             return
         try:
             upload = Upload(self._service, Request(scope, receive), found[1], found[2], None)
-            answer = await publish_upload(self._service, upload)
+            answer = await publish_upload(scope["state"]["account"], upload)
         except Exception as error:  # noqa: BLE001  the answer says it
             answer = problem_of(error).response()
         await answer(scope, receive, send)

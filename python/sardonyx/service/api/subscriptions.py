@@ -6,17 +6,17 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
 
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.api import bulk
 from sardonyx.service.api.models import Number, RegisteredState, SubscriptionFields, SubscriptionState
 from sardonyx.service.problems import Problem, documented
-from sardonyx.service.service import Service
 
 __all__ = ["router"]
 
 Name = Annotated[str, Path(min_length=1, max_length=1000, description="The id of the subscription.")]
 
 
-def router(service: Service) -> APIRouter:
+def router() -> APIRouter:
     """The routes of subscriptions."""
     routes = APIRouter(prefix="/v1", tags=["subscriptions"])
 
@@ -25,21 +25,23 @@ def router(service: Service) -> APIRouter:
         response_model=RegisteredState,
         responses={**documented(), 201: {"model": RegisteredState, "description": "It is new"}},
     )
-    def register(subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response) -> Any:
+    def register(
+        account: Caller, subscription_id: Name, fields: SubscriptionFields, request: Request, response: Response
+    ) -> Any:
         """Register a subscription, or replace the one of this id.
 
         Documents that are published after the answer are matched with it. A query that is refused is a problem with
-        line and column. `warnings` says if no stored document would have matched.
+        line and column. `warnings` says if no stored document would have matched. It ends a suspension.
         """
         subscription, may_publish = fields.subscription(subscription_id), request.state.key.allows("publish")
-        made = service.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish)
+        made = account.register(subscription, fields.wishes(), fields.delay, may_publish=may_publish)
         response.status_code = 201 if made.is_new else 200
         return {"subscription_id": made.subscription_id, "version": made.version, "warnings": made.warnings}
 
     @routes.get("/subscriptions/{subscription_id:text}", response_model=SubscriptionState, responses=documented(404))
-    def read(subscription_id: Name) -> Any:
+    def read(account: Caller, subscription_id: Name) -> Any:
         """A subscription."""
-        found = service.subscription(subscription_id)
+        found = account.subscription(subscription_id)
         if found is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
         return SubscriptionState.of(found)
@@ -47,22 +49,24 @@ def router(service: Service) -> APIRouter:
     @routes.delete(
         "/subscriptions/{subscription_id:text}", status_code=204, response_class=Response, responses=documented(404)
     )
-    def unregister(subscription_id: Name) -> None:
+    def unregister(account: Caller, subscription_id: Name) -> None:
         """Remove a subscription; what it was notified of is still delivered."""
-        service.unregister(subscription_id)
+        account.unregister(subscription_id)
 
     @routes.get("/subscriptions", response_model=list[SubscriptionState], responses=documented())
     def search(
+        account: Caller,
         search: Annotated[str, Query(description="A text that the id or the query contains.", max_length=500)] = "",
         stream: str | None = None,
+        suspended: Annotated[bool, Query(description="Only those that are suspended.")] = False,
         after: Annotated[Number, Query(description="The last number of the page before.")] = 0,
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """Subscriptions, the oldest first."""
         return [
             SubscriptionState.of(each)
-            for each in service.subscriptions(search, stream=stream, after=after, limit=limit)
+            for each in account.subscriptions(search, stream=stream, after=after, limit=limit, only_suspended=suspended)
         ]
 
-    routes.routes += bulk.router(service).routes
+    routes.routes += bulk.router().routes
     return routes

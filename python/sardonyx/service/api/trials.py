@@ -11,29 +11,29 @@ from fastapi.concurrency import run_in_threadpool
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.api.models import BacktestState, ExplanationState, Question, Test
 from sardonyx.service.problems import documented
-from sardonyx.service.service import Service
 
 __all__ = ["router"]
 
 
-def router(service: Service) -> APIRouter:
+def router() -> APIRouter:
     """The routes of trials."""
     routes = APIRouter(prefix="/v1", tags=["trials"])
 
     @routes.post("/explain", response_model=ExplanationState, responses=documented(404))
-    async def explain(request: Request, question: Question) -> Any:
+    async def explain(account: Caller, request: Request, question: Question) -> Any:
         """Why a document does or does not satisfy a subscription, part by part. Nothing changes."""
         if (question.document is None) == (question.payload is None):
             raise InvalidFieldError("give either `document` or `payload`")
         document: Document | int = question.document or 0
         if question.payload is not None:
             document = Document("document", question.payload, question.stream, arrival=question.arrival)
-        async with turn(request, service.document_size, question.document):
+        async with turn(request, account.document_size, question.document):
             said = await run_in_threadpool(
-                lambda: service.explain(question.asked(), document, area=_text(question.area))
+                lambda: account.explain(question.asked(), document, area=_text(question.area))
             )
         return {
             "matched": said.matched,
@@ -51,10 +51,10 @@ def router(service: Service) -> APIRouter:
     @routes.post(
         "/backtest", response_model=BacktestState, response_model_exclude_defaults=True, responses=documented()
     )
-    def backtest(test: Test) -> Any:
+    def backtest(account: Caller, test: Test) -> Any:
         """Which of the newest stored documents a draft would have matched. Nothing changes."""
         draft = test.draft.subscription("draft")
-        found = service.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
+        found = account.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
         return {**{name: getattr(found, name) for name in BacktestState.model_fields}, "per_day": days}
 

@@ -44,7 +44,7 @@ class Upload:
         """`document_id` is that of a PUT."""
         self._service = service
         self._request = request
-        self._stream = stream
+        self.stream = stream
         self._document_id = document_id
         self._timestamp = timestamp
         self.is_lines = document_id is None and media_type(request) in lines.MEDIA_TYPES
@@ -61,7 +61,7 @@ class Upload:
         while self._has_more and len(body) <= LARGE_BYTES:
             body += await self._receive()
         self._start = start = bytes(body)
-        if not self._document_id or _may_be_large(start) or self._service.intake.may_be_envelope(self._stream, start):
+        if not self._document_id or _may_be_large(start) or self._service.intake.may_be_envelope(self.stream, start):
             return None
         return self._decoded(start)
 
@@ -164,40 +164,40 @@ class Upload:
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
         self._check_count(lines.count_lines(body, settings.limits.request_documents))
-        return lines.read_lines(body, self._stream, settings.broker.limits.document_bytes)
+        return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
 
     def _decoded(self, payload: bytes) -> Document:
         if len(payload) <= self._service.settings.broker.limits.document_bytes:
             payload = apply_charset(payload, self._request.scope["state"]["content_type"], trust_document=True)
-        return Document(self._document_id or "", payload, self._stream, self._timestamp)
+        return Document(self._document_id or "", payload, self.stream, self._timestamp)
 
     def _contents(self, document: Document) -> list[Document]:
         """The documents in an envelope, or the document itself. An id from the publisher outranks those they state."""
         intake, given, payload = self._service.intake, document.document_id, document.payload or b""
         limit = self._service.settings.broker.limits.document_bytes
         name = given or _hash(payload)
-        whole = [document if given else Document(name, document.payload, self._stream, document.timestamp)]
-        is_envelope = intake.may_be_envelope(self._stream, payload)
+        whole = [document if given else Document(name, document.payload, self.stream, document.timestamp)]
+        is_envelope = intake.may_be_envelope(self.stream, payload)
         if (given and not is_envelope) or len(payload) > limit:
             return whole
         if is_envelope and (
-            intake.keeps_upload(self._stream, payload, bool(given))
+            intake.keeps_upload(self.stream, payload, bool(given))
             or not is_storable(name)
             or self._is_stored(name, payload)
         ):
             return whole
         try:
-            found = intake.documents(self._stream, payload, name, self._limits if is_envelope else None)
+            found = intake.documents(self.stream, payload, name, self._limits if is_envelope else None)
         except DocumentError as error:
             if is_envelope and isinstance(error, LimitError):
                 raise self._unreadable(error, "the envelope") from None
-            return [Incoming(name, payload, self._stream, document.timestamp)]  # publishing makes the dead letter
+            return [Incoming(name, payload, self.stream, document.timestamp)]  # publishing makes the dead letter
         for position, each in enumerate(found):
             if given and isinstance(each, Incoming):
                 own = f"{given}#{position}" if position else given
                 found[position] = replace(each, document_id=own, has_stated_id=False)
             elif not is_envelope and isinstance(each, Incoming):
-                fields = (each.document_id, payload, self._stream, document.timestamp)
+                fields = (each.document_id, payload, self.stream, document.timestamp)
                 return [Incoming(*fields, each.facts, each.has_stated_id, former_id=name)]
         if is_envelope:  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
@@ -205,7 +205,7 @@ class Upload:
 
     def _is_stored(self, name: str, payload: bytes | str) -> bool:
         """Whether this is a retry of an envelope that was stored whole."""
-        number = self._service.document_number(self._stream, name)
+        number = self._service.document_number(self.stream, name)
         return number is not None and payload_of(self._service.store, number) == as_bytes(payload)
 
     def _keep(self, size: int) -> None:

@@ -18,7 +18,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     # No GET: keys that can only read must not get a link with which one can do everything.
     @routes.post("/another-browser")
     def another(request: Request) -> Response:
-        link = f"{request.base_url}sign-in?code={service.keys.sign_in_code()}"
+        link = f"{request.base_url}sign-in?code={service.keys.sign_in_code(request.state.key)}"
         return pages(request, "another-browser.html", link=link, is_only_here=is_only_here(request))
 
     return routes

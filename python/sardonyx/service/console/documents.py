@@ -10,11 +10,14 @@ from typing import Annotated
 from urllib.parse import quote
 
 from fastapi import APIRouter, Form, Header, HTTPException, Request
-from fastapi.responses import RedirectResponse, Response, StreamingResponse
+from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import DocumentError
 from sardonyx.model import Document
+from sardonyx.service.access.event_streams import EventStream
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
+from sardonyx.service.account import Account
 from sardonyx.service.api.models import Number
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn
@@ -22,10 +25,10 @@ from sardonyx.service.console.rendering import HEADERS, Pages, place, route_clas
 from sardonyx.service.console.source_text import as_text, lines
 from sardonyx.service.console.summary import profile_of, streams
 from sardonyx.service.service import Service
-from sardonyx.store.maintenance.counting import NOTICES
 from sardonyx.store.reading.activity import activity
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
+from sardonyx.store.scope import NOTICES
 
 __all__ = ["router"]
 
@@ -47,28 +50,30 @@ def router(service: Service, pages: Pages) -> APIRouter:
     """The routes of documents."""
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
-    def newest(limit: int, stream: str | None = None) -> list[StoredDocument]:
-        found = service.documents(limit=limit, stream=stream or None)
+    def newest(account: Account, limit: int, stream: str | None = None) -> list[StoredDocument]:
+        found = account.documents(limit=limit, stream=stream or None)
         pages.load_titles(found)
         return found
 
     @routes.get("/")
-    def overview(request: Request, healthy: bool = False, source: str = "", stream: str = "") -> Response:
+    def overview(
+        account: Caller, request: Request, healthy: bool = False, source: str = "", stream: str = ""
+    ) -> Response:
         """The parameters are the cursor of the list of sources, in which failing ones come first."""
-        keyed = {(not each.error, each.source_id, each.stream): each for each in service.sources()}
+        keyed = {(not each.error, each.source_id, each.stream): each for each in account.sources()}
         sources = [keyed[key] for key in sorted(keyed) if key > (healthy, source, stream)]
         return pages(
             request,
             "overview.html",
-            activity=activity(service),
+            activity=activity(account),
             sources=sources[:_SHOWN],
             has_more=len(sources) > _SHOWN,
-            documents=newest(8),
-            endpoints=service.endpoints(only_unhealthy=True, limit=5),
-            delivery=service.delivery_totals(),
-            unrecognised=service.intake.unrecognised,
-            streams=service.settings.streams,
-            publish_command=_publish_command(service, request),
+            documents=newest(account, 8),
+            endpoints=account.endpoints(only_unhealthy=True, limit=5),
+            delivery=account.delivery_totals(),
+            unrecognised={name: each for name, each in service.intake.unrecognised.items() if account.profile(name)},
+            streams=account.streams,
+            publish_command=None if account.tenant_id else _publish_command(service, request),
         )
 
     @routes.post("/samples")
@@ -82,12 +87,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return RedirectResponse("/", 303)
 
     @routes.get("/live")
-    def live(request: Request, stream: str = "", matched: bool = False) -> Response:
-        documents = newest(_SHOWN, stream)
+    def live(account: Caller, request: Request, stream: str = "", matched: bool = False) -> Response:
+        documents = newest(account, _SHOWN, stream)
         last = documents[0].number if documents else 0
         if matched:
             # Not among all: perhaps nothing has matched for years.
-            documents = service.documents(
+            documents = account.documents(
                 stream=stream or None, after=max(last - MANY, 0), limit=_SHOWN, only_matched=True
             )
             pages.load_titles(documents)
@@ -98,11 +103,12 @@ def router(service: Service, pages: Pages) -> APIRouter:
             last=last,
             matched=matched,
             stream=stream,
-            streams=streams(service, stream),
+            streams=streams(account, stream),
         )
 
     @routes.get("/live/events")
     async def events(
+        account: Caller,
         request: Request,
         after: Number,
         stream: str = "",
@@ -110,10 +116,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
         last_event_id: Annotated[Number | None, Header()] = None,
     ) -> Response:
         def since(last: int) -> list[StoredDocument]:
-            if matched and (newest := service.documents(limit=1)):
+            if matched and (newest := account.documents(limit=1)):
                 # If nothing matches for days, each look would take longer than the one before.
                 last = max(last, newest[0].number - MANY)
-            return service.documents(after=last, stream=stream or None, limit=_SHOWN, only_matched=matched)
+            return account.documents(after=last, stream=stream or None, limit=_SHOWN, only_matched=matched)
 
         async def new() -> AsyncIterator[str]:
             # A browser whose line was interrupted says what it has.
@@ -134,15 +140,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
                     yield ": still here\n\n"
                 await asyncio.sleep(_LOOK_SECONDS)
 
-        return StreamingResponse(
-            new(),
-            media_type="text/event-stream",
-            headers={**HEADERS, "Cache-Control": "no-store", "X-Accel-Buffering": "no"},
-        )
+        return EventStream(account, new(), "text/event-stream", HEADERS)
 
-    @routes.get("/documents/{number}", dependencies=turn_by_number(service.document_size))
-    def document(request: Request, number: int) -> Response:
-        story = service.story(number)
+    @routes.get("/documents/{number}", dependencies=turn_by_number(Account.document_size))
+    def document(account: Caller, request: Request, number: int) -> Response:
+        story = account.story(number)
         if story is None:
             raise HTTPException(404, f"there is no document {number}; old ones are deleted after a while")
         pages.load_titles([story.document])
@@ -150,11 +152,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
         facts, warning, area, referenced = None, None, areas.DocumentArea(), []
         # A limit may have been lowered since it came.
         with suppress(DocumentError):
-            profile = profile_of(service, story.document.stream, payload)
+            profile = profile_of(account, story.document.stream, payload)
             if profile is not None:
                 facts, warning = profile.facts(payload), profile.mismatch(payload)
                 own = Document(story.document.document_id, payload, story.document.stream)
-                area, referenced = service.references.area(profile, own, number), service.references.of(own, number)
+                area, referenced = account.references.area(profile, own, number), account.references.of(own, number)
         text, left_out = lines(as_text(payload))
         return pages(
             request,
@@ -169,9 +171,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             left_out=left_out,
         )
 
-    @routes.get("/documents/{number}/payload", dependencies=turn_by_number(service.document_size))
-    def payload(number: int) -> Response:
-        found = service.document(number)
+    @routes.get("/documents/{number}/payload", dependencies=turn_by_number(Account.document_size))
+    def payload(account: Caller, number: int) -> Response:
+        found = account.document(number)
         if found is None:
             raise HTTPException(404, f"there is no document {number}")
         # Not as XML, which a browser would interpret.
@@ -179,8 +181,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return download(found.payload or b"", "application/octet-stream", headers, service.settings.data)
 
     @routes.get("/streams/{stream}/documents/{document_id:path}")
-    def by_id(stream: str, document_id: str) -> Response:
-        number = service.document_number(stream, document_id)
+    def by_id(account: Caller, stream: str, document_id: str) -> Response:
+        number = account.document_number(stream, document_id)
         if number is None:
             raise HTTPException(404, f"the stream {stream!r} has no document {document_id!r}")
         return RedirectResponse(place("documents", number), 303)

@@ -6,14 +6,14 @@ from dataclasses import replace
 
 from sardonyx.model import FILTER_LANGUAGES, Subscription
 from sardonyx.service import backtesting
+from sardonyx.service.account import Account
 from sardonyx.service.console.rendering import counted
-from sardonyx.service.service import Service
 from sardonyx.store.records import Backtest
 
 __all__ = ["why_none"]
 
 
-def why_none(service: Service, draft: Subscription, area: str | None, backtest: Backtest) -> str | None:
+def why_none(account: Account, draft: Subscription, area: str | None, backtest: Backtest) -> str | None:
     """What may be wrong with a draft that matches no stored document, or none that names a place in its area.
 
     None if nothing seems wrong, or no document is stored.
@@ -23,12 +23,12 @@ def why_none(service: Service, draft: Subscription, area: str | None, backtest: 
     elsewhere = (
         None
         if area is None
-        else backtesting.misplaced(service, service.settings.limits, draft, area, service.references)
+        else backtesting.misplaced(account, account.settings.limits, draft, area, account.references)
     )
     if elsewhere is not None or backtest.matched:
         return elsewhere
     if draft.language in FILTER_LANGUAGES and not draft.ignore_namespaces:
-        others = service.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
+        others = account.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
         if others:
             return f"{counted(others, 'document')} would match if namespaces did not count. Is a prefix missing?"
     return "Is the spelling right? Names and values must be exactly as in the documents."

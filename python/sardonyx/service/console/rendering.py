@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import os
 from collections.abc import Callable, Coroutine, Iterable
@@ -25,6 +26,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
 from sardonyx.service.problems import problem_of
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.quotas import ThrottledError
 from sardonyx.store.db.failures import VALUE_ERRORS
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument
@@ -122,7 +124,6 @@ class Pages:
     """Makes pages of templates."""
 
     def __init__(self, service: Service) -> None:
-        self._service = service
         self.titles = Titles(service)
         self._templates = Environment(
             loader=PackageLoader("sardonyx.service.console"),
@@ -147,7 +148,10 @@ class Pages:
     def __call__(self, request: Request, template: str, *, status: int = 200, **values: Any) -> HTMLResponse:
         """A whole page."""
         text = self.part(
-            template, here=request.scope["path"].split("/")[1], subscription_count=len(self._service.broker), **values
+            template,
+            here=request.scope["path"].split("/")[1],
+            subscription_count=request.state.account.subscription_count(),
+            **values,
         )
         return HTMLResponse(text, status, HEADERS)
 
@@ -209,16 +213,17 @@ def route_class(pages: Pages) -> type[APIRoute]:
                 try:
                     return await handle(request)
                 except HTTPException as error:
-                    return pages(request, "problem.html", status=error.status_code, reason=error.detail)
+                    status, reason = error.status_code, error.detail
                 except RequestValidationError as error:
                     fault = error.errors()[0]
                     reason = f"{fault['loc'][-1]} is {fault.get('input')!r}: {fault['msg']}"
-                    return pages(request, "problem.html", status=422, reason=reason)
+                    status = 422
                 except SardonyxError as error:
-                    return pages(request, "problem.html", status=422, reason=str(error))
+                    status, reason = 429 if isinstance(error, ThrottledError) else 422, str(error)
                 except VALUE_ERRORS as error:
                     problem = problem_of(error)
-                    return pages(request, "problem.html", status=problem.status_code, reason=problem.detail)
+                    status, reason = problem.status_code, problem.detail
+                return await asyncio.to_thread(pages, request, "problem.html", status=status, reason=reason)
 
             return answer
 

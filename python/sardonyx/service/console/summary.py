@@ -10,9 +10,10 @@ from threading import Lock
 
 from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
+from sardonyx.service.account import Account
 from sardonyx.service.service import Service
-from sardonyx.store.maintenance.counting import NOTICES
 from sardonyx.store.records import StoredDocument
+from sardonyx.store.scope import NOTICES, prefix_in
 
 _TITLE_BYTES = 1_000_000
 """Larger documents are called by their id: nobody waits for a list until they are read."""
@@ -20,14 +21,14 @@ _AT_A_TIME = 8
 _TITLES = 20_000
 
 
-def streams(service: Service, *others: str) -> list[str]:
+def streams(account: Account, *others: str) -> list[str]:
     """The streams of the settings, `others`, and those of stored documents, of which the first hundred."""
-    return list(dict.fromkeys((*service.settings.streams, *filter(None, others), *service.stored_streams())))
+    return list(dict.fromkeys((*account.streams, *filter(None, others), *account.stored_streams())))
 
 
-def profile_of(service: Service, stream: str | None, payload: bytes | str) -> Profile | None:
+def profile_of(account: Account, stream: str | None, payload: bytes | str) -> Profile | None:
     """The format of a document: that of its stream, or that of the feed it is an entry of. Raises `DocumentError`."""
-    return service.profile(stream) or Profile.of_feed(payload)
+    return account.profile(stream) or Profile.of_feed(payload)
 
 
 class Titles:
@@ -59,7 +60,7 @@ class Titles:
     def _title(self, document: StoredDocument, payload: bytes | None) -> str | None:
         if payload is None:
             return None
-        if document.stream == NOTICES:
+        if document.stream == prefix_in(document.stream) + NOTICES:
             return unescape(re.sub("<[^>]*>", "", payload.decode("utf-8", "replace"))) or None
         try:
             profile = profile_of(self._service, document.stream, payload)

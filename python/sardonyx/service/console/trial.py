@@ -16,6 +16,7 @@ from fastapi import APIRouter, Depends, Request
 from fastapi.responses import RedirectResponse, Response
 from starlette.datastructures import UploadFile
 
+from sardonyx.broker import Broker
 from sardonyx.errors import (
     DocumentError,
     EvaluationError,
@@ -27,7 +28,9 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import FILTER_LANGUAGES, Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
+from sardonyx.service.account import Account
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
 from sardonyx.service.backtesting import broker_of, cautions
@@ -39,9 +42,7 @@ from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
 from sardonyx.service.formats.references import UNSTORED
-from sardonyx.service.service import Service
 from sardonyx.store import Delivery
-from sardonyx.store.delivery.endpoints import endpoint_names
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
 
 __all__ = ["router"]
@@ -111,19 +112,18 @@ class Answer:
     drawing: Drawing | None = None
 
 
-def router(service: Service, pages: Pages) -> APIRouter:
+def router(pages: Pages) -> APIRouter:
     """The routes of the page."""
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
-    trial = Trial(service, pages)
 
-    async def wait(request: Request) -> AsyncIterator[None]:
+    async def wait(account: Caller, request: Request) -> AsyncIterator[None]:
         given = request.query_params if request.method == "GET" else await request.form()
-        async with turn(request, trial.size, Fields.of(given)):
+        async with turn(request, Trial(account, pages).size, Fields.of(given)):
             yield
 
     @routes.get("/try", dependencies=[Depends(wait, scope="function")])
-    def look(request: Request) -> Response:
-        fields = Fields.of(request.query_params)
+    def look(account: Caller, request: Request) -> Response:
+        trial, fields = Trial(account, pages), Fields.of(request.query_params)
         if "subscription" in request.query_params:
             fields = trial.saved(request.query_params["subscription"], fields)
         elif "stream" not in request.query_params:
@@ -131,7 +131,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
         return trial.page(request, fields)
 
     @routes.post("/try", dependencies=[Depends(wait, scope="function")])
-    async def submit(request: Request) -> Response:
+    async def submit(account: Caller, request: Request) -> Response:
+        trial = Trial(account, pages)
         async with request.form() as form:
             fields = Fields.of(form)
             file = form.get("file")
@@ -152,53 +153,55 @@ def router(service: Service, pages: Pages) -> APIRouter:
 class Trial:
     """Answers what was typed."""
 
-    def __init__(self, service: Service, pages: Pages) -> None:
-        self._service = service
+    def __init__(self, account: Account, pages: Pages) -> None:
+        self._account = account
         self._pages = pages
 
     def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
         """The page with an answer; `error` is why it could not be saved."""
-        offered = self._service.documents(stream=fields.stream or None, limit=_OFFERED)
+        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED)
         self._pages.load_titles(offered)
         if not fields.document and offered:
             fields.document = str(offered[0].number)
         profile = self._profile(fields)
         if not fields.document and profile is not None and profile.samples():
             fields.document = _SAMPLE + profile.samples()[0]
+        with self._account.metered():
+            answer = self._answer(fields, profile)
         return self._pages(
             request,
             "try.html",
             status=200 if error is None else 422,
             fields=fields,
             profile=profile,
-            has_own_profile=self._service.profile(fields.stream) is not None,
+            has_own_profile=self._account.profile(fields.stream) is not None,
             formats=[Profile.load(name) for name in Profile.names()],
-            streams=streams(self._service, fields.stream),
+            streams=streams(self._account, fields.stream),
             offered=offered,
-            endpoints=endpoint_names(self._service.store),
-            answer=self._answer(fields, profile),
+            endpoints=self._account.endpoint_names(),
+            answer=answer,
             error=error,
         )
 
     def size(self, fields: Fields) -> int:
         """The size of the chosen stored document; without a choice, of the largest that may be offered."""
         if fields.document:
-            return self._service.document_size(_number(fields.document))
-        offered = self._service.documents(stream=fields.stream or None, limit=_OFFERED)
+            return self._account.document_size(_number(fields.document))
+        offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED)
         return max((each.size for each in offered), default=0)
 
     def likely_stream(self, document: str) -> str:
         """The stream of a stored document, or the first one, where nothing was chosen."""
         stored = self._stored(document)
-        return next(iter(self._service.settings.streams), "") if stored is None else stored.stream or ""
+        return next(iter(self._account.streams), "") if stored is None else stored.stream or ""
 
     def saved(self, subscription_id: str, fields: Fields) -> Fields:
         """The fields of a subscription that is to be changed."""
-        known = self._service.subscription(subscription_id)
+        known = self._account.subscription(subscription_id)
         if known is None:
             raise UnknownSubscriptionError(f"there is no subscription {subscription_id!r}")
         subscription = known.subscription
-        profile = self._service.profile(subscription.stream)
+        profile = self._account.profile(subscription.stream)
         usual = {} if profile is None else profile.prefixes(subscription.language)
         own = {prefix: uri for prefix, uri in (subscription.namespaces or {}).items() if usual.get(prefix) != uri}
         return replace(
@@ -219,7 +222,7 @@ class Trial:
             name = fields.subscription_id.strip()
             if not name:
                 raise InvalidFieldError("the subscription needs a name")
-            if name != fields.changes and self._service.subscription(name) is not None:
+            if name != fields.changes and self._account.subscription(name) is not None:
                 raise InvalidFieldError(
                     f"there is a subscription {name!r} already; change that one, or take another name"
                 )
@@ -228,7 +231,7 @@ class Trial:
             expected = None if known is None else known.expect_every_seconds
             wishes = Delivery(fields.endpoint or None, area, expected)
             delay = None if known is None or known.delay_seconds is None else timedelta(seconds=known.delay_seconds)
-            self._service.register(self._draft(fields), wishes, delay)
+            self._account.register(self._draft(fields), wishes, delay, may_publish=request.state.key.allows("publish"))
         except SardonyxError as error:
             return self.page(request, fields, error)
         return RedirectResponse(place("subscriptions", fields.subscription_id.strip()), 303)
@@ -241,7 +244,7 @@ class Trial:
         return fields if chosen is None else replace(fields, query=with_condition(fields.query, chosen), condition="")
 
     def _profile(self, fields: Fields) -> Profile | None:
-        own = self._service.profile(fields.stream)
+        own = self._account.profile(fields.stream)
         if own is None and not fields.format:
             # Entries of feeds show what they are.
             with suppress(DocumentError):
@@ -261,10 +264,10 @@ class Trial:
         return replace(draft, ignore_namespaces=former.ignore_namespaces, notify_empty=former.notify_empty)
 
     def _stored(self, number: str) -> StoredDocument | None:
-        return self._service.document(found) if (found := _number(number)) else None
+        return self._account.document(found) if (found := _number(number)) else None
 
     def _changed(self, fields: Fields) -> StoredSubscription | None:
-        return self._service.subscription(fields.changes) if fields.changes else None
+        return self._account.subscription(fields.changes) if fields.changes else None
 
     def _text(self, fields: Fields, profile: Profile | None) -> str:
         if fields.pasted.strip():
@@ -289,10 +292,10 @@ class Trial:
             draft = self._draft(fields)
             area = as_geojson(fields.area) if fields.area.strip() else None
             if draft.query:
-                answer.backtest = self._service.backtest(draft, area=area, payloads=False)
-                alone = broker_of(self._service, self._service.population.complete(draft))
+                answer.backtest = self._account.backtest(draft, area=area, payloads=False)
+                alone = broker_of(self._account, self._account.complete(draft))
                 answer.cautions = cautions(alone, draft.subscription_id)
-                answer.hint = why_none(self._service, draft, area, answer.backtest)
+                answer.hint = why_none(self._account, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error
             draft, area = Subscription("draft", ""), None
@@ -303,8 +306,8 @@ class Trial:
             try:
                 # A join needs a document for each of its blocks.
                 if draft.query and draft.language != "xscl":
-                    answer.explanation = self._service.broker.explain(
-                        self._service.population.complete(draft), document
+                    answer.explanation = Broker(self._account.owner.budget(len(text))).explain(
+                        self._account.complete(draft), document
                     )
                     answer.parts = essential(answer.explanation.parts)
                     if draft.language in FILTER_LANGUAGES:
@@ -314,7 +317,7 @@ class Trial:
                 if profile is not None:
                     self._compare_areas(answer, profile, document, number, draft, area)
                 if answer.explanation is not None and (answer.is_elsewhere or not answer.explanation.matched):
-                    earlier = self._service.recipient(draft, area).followed(document, number)
+                    earlier = self._account.recipient(draft, area).followed(document, number)
                     answer.follows = None if earlier is None else earlier.document.document_id
             except (DocumentError, EvaluationError) as error:
                 answer.document_error = error
@@ -325,7 +328,7 @@ class Trial:
     def _compare_areas(
         self, answer: Answer, profile: Profile, document: Document, number: int, draft: Subscription, area: str | None
     ) -> None:
-        about = self._service.references.area(profile, document, number)
+        about = self._account.references.area(profile, document, number)
         answer.remarks = about.remarks
         if area is not None:
             own = areas.Areas()

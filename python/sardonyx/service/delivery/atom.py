@@ -16,7 +16,7 @@ from sardonyx.profiles import Facts
 from sardonyx.store.records import StoredNotification
 
 if TYPE_CHECKING:
-    from sardonyx.service.service import Service
+    from sardonyx.service.account import Account
 
 __all__ = ["atom"]
 
@@ -25,7 +25,7 @@ _TITLE_CHARACTERS = 120
 """Of its text, for an entry without a title."""
 
 
-def atom(service: Service, subscription_id: str, notifications: Sequence[StoredNotification], base: str) -> bytes:
+def atom(account: Account, subscription_id: str, notifications: Sequence[StoredNotification], base: str) -> bytes:
     """An Atom feed (RFC 4287) of notifications, the newest first. `base` is the URL of the service.
 
     Titles, summaries and links are those of the documents, where their profile says; otherwise links lead to the
@@ -34,11 +34,16 @@ def atom(service: Service, subscription_id: str, notifications: Sequence[StoredN
     name = quote(subscription_id, safe="")
     updated = notifications[0].notified_at if notifications else datetime(2000, 1, 1, tzinfo=UTC)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
-    _add(feed, id=f"urn:sardonyx:{service.store.identity}:{name}", title=subscription_id, updated=updated.isoformat())
+    _add(
+        feed,
+        id=f"urn:sardonyx:{account.store.identity}:{account.scope.prefix}{name}",
+        title=subscription_id,
+        updated=updated.isoformat(),
+    )
     SubElement(feed, "link", rel="self", href=f"{base}/v1/feed.atom?subscription_id={name}")
     _add(SubElement(feed, "author"), name="Sardonyx")
     for each in notifications:
-        facts = _facts(service, each)
+        facts = _facts(account, each)
         title, link = facts.title or each.document_id, facts.link or ""
         if not link.lower().startswith(("http://", "https://")):
             link = f"{base}/" if each.document is None else f"{base}/documents/{each.document}"
@@ -59,11 +64,11 @@ def _add(parent: Element, **texts: str) -> None:
         SubElement(parent, name).text = text
 
 
-def _facts(service: Service, notification: StoredNotification) -> Facts:
+def _facts(account: Account, notification: StoredNotification) -> Facts:
     """What a document says of itself, as far as it is known."""
-    profile = service.profile(notification.stream)
-    is_known = profile is not None or any(each.feed for each in service.settings.stream(notification.stream).sources)
-    document = service.document(notification.document) if is_known and notification.document is not None else None
+    profile = account.profile(notification.stream)
+    is_known = profile is not None or any(each.feed for each in account.settings.stream(notification.stream).sources)
+    document = account.document(notification.document) if is_known and notification.document is not None else None
     payload = notification.payload if document is None else document.payload  # what a join published has no number
     if payload is None:
         return _UNKNOWN

@@ -1,4 +1,4 @@
-"""Endpoints: made, changed, moved in the log, and removed."""
+"""Endpoints: made, changed, moved in the log, and removed. Ids are those of the account that is given."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from typing import Any, ParamSpec, TypeVar
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service import outgoing
-from sardonyx.service.delivery.webhooks import new_secret
-from sardonyx.service.service import Service
+from sardonyx.service.account import Account, Host
+from sardonyx.service.delivery.webhooks import Answer, new_secret
+from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.store import Delivery, Store
 from sardonyx.store.delivery import endpoints, log
-from sardonyx.store.maintenance.counting import NOTICES
 from sardonyx.store.records import EndpointState
+from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["pause", "put", "remove", "resume"]
+__all__ = ["pause", "put", "remove", "resume", "test"]
 
 _Given = ParamSpec("_Given")
 _Made = TypeVar("_Made")
@@ -31,8 +32,9 @@ def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Gi
 
     @wraps(work)
     async def wait(*given: _Given.args, **named: _Given.kwargs) -> _Made:
-        service: Any = given[0]
-        async with service.changing_endpoints:
+        account: Any = given[0]
+        endpoint_id = given[1] if len(given) > 1 else named["endpoint_id"]
+        async with account.service.changing_endpoints[prefix_in(account.scope.stored(endpoint_id))]:
             return await work(*given, **named)
 
     return wait
@@ -40,95 +42,115 @@ def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Gi
 
 @_in_turn
 async def put(
-    service: Service, endpoint_id: str, url: str, *, secret: str | None = None, owner: str | None = None
+    account: Account, endpoint_id: str, url: str, *, secret: str | None = None, owner: str | None = None
 ) -> EndpointState:
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
     Without a `secret` it keeps its own, or gets a new one. A replaced secret signs too, for `former_secret_days`.
-    `owner` is another endpoint, which is told when this one does not work. Raises `SettingsError`.
+    `owner` is another endpoint, which is told when this one does not work. Raises `SettingsError` and `QuotaError`.
     """
-    if not _NAME.fullmatch(endpoint_id):
+    name = account.scope.stored(endpoint_id)
+    holder = account.service.account_of(name)  # the operator may name a tenant's
+    if not _NAME.fullmatch(holder.scope.shown(name)):
         raise SettingsError(f"{endpoint_id!r} is no name of an endpoint; it may have letters, digits, '.', '_', '-'")
-    await asyncio.to_thread(outgoing.check_url, url, service.settings.allowed_networks)
-    known = await asyncio.to_thread(service.endpoint, endpoint_id)
-    if owner is not None and (owner == endpoint_id or await asyncio.to_thread(service.endpoint, owner) is None):
-        raise SettingsError(f"owner is {owner!r}; it must be another endpoint")
-    values: dict[str, Any] = {"url": url, "owner": owner, "changed_at": service.clock.now()}
+    await asyncio.to_thread(outgoing.check_url, url, account.settings.allowed_networks)
+    known = await asyncio.to_thread(account.endpoint, endpoint_id)
+    if owner is not None:
+        is_other = owner != endpoint_id and prefix_in(account.scope.stored(owner)) == holder.scope.prefix
+        if not is_other or await asyncio.to_thread(account.endpoint, owner) is None:
+            raise SettingsError(f"owner is {owner!r}; it must be another endpoint")
+    owner = account.scope.stored(owner)
+    quotas = holder.quotas
+    if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
+        raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
+    values: dict[str, Any] = {"url": url, "owner": owner, "changed_at": account.clock.now()}
     if secret is not None and known is not None and secret != known.secret:
-        days = service.settings.webhooks.former_secret_days
-        expiry = None if days is None else service.clock.now() + timedelta(days=days)
+        days = account.settings.webhooks.former_secret_days
+        expiry = None if days is None else account.clock.now() + timedelta(days=days)
         values |= {"secret": secret, "former_secret": known.secret, "former_secret_expires_at": expiry}
     if known is not None and url != known.url:
         # What went wrong at the former address says nothing of this one.
         values |= {"attempts": 0, "failing_since": None, "due_at": None}
     if known is None:
         values["secret"] = secret or new_secret()
-    await service.delivery.change(endpoint_id, endpoints.create if known is None else endpoints.update, **values)
-    await asyncio.to_thread(_tell_owner, service, endpoint_id, owner)
-    return await _known(service, endpoint_id)
+    await account.service.delivery.change(
+        account.scope.stored(endpoint_id), endpoints.create if known is None else endpoints.update, **values
+    )
+    await asyncio.to_thread(_tell_owner, account.service, account.scope.stored(endpoint_id), owner)
+    return await _known(account, endpoint_id)
 
 
-def _tell_owner(service: Service, endpoint_id: str, owner: str | None) -> None:
-    """Subscribe the owner to notices about an endpoint."""
-    name = f"notices about {endpoint_id}"
+def _tell_owner(service: Host, endpoint_id: str, owner: str | None) -> None:
+    """Subscribe the owner to notices about an endpoint; both ids are stored ones."""
+    account = service.account_of(endpoint_id)
+    shown = account.scope.shown(endpoint_id)
+    name = f"notices about {shown}"
     if owner is not None:
-        notices = Subscription(name, f"/notice[@endpoint = '{endpoint_id}']", stream=NOTICES)
-        service.register(notices, Delivery(endpoint=owner))
-    elif service.subscription(name) is not None:
-        service.unregister(name)
+        notices = Subscription(name, f"/notice[@endpoint = '{shown}']", stream=NOTICES)
+        account.register(notices, Delivery(endpoint=account.scope.shown(owner)))
+    elif account.subscription(name) is not None:
+        account.unregister(name)
 
 
 @_in_turn
-async def remove(service: Service, endpoint_id: str) -> int:
+async def remove(account: Account, endpoint_id: str) -> int:
     """Remove an endpoint; returns how many notifications still waited for it, counted up to 10,000.
 
     Raises `SettingsError` if there is none, or subscriptions are delivered to it.
     """
-    known = await _known(service, endpoint_id)
+    known = await _known(account, endpoint_id)
 
     def delete(store: Store, name: str) -> None:
         nonlocal known
-        known = service.endpoint(name) or known  # only now is the worker's last cursor saved
+        known = account.endpoint(endpoint_id) or known  # only now is the worker's last cursor saved
         endpoints.delete(store, name)
 
-    await service.delivery.change(endpoint_id, delete)
-    await asyncio.to_thread(_tell_owner, service, endpoint_id, None)
+    await account.service.delivery.change(account.scope.stored(endpoint_id), delete)
+    await asyncio.to_thread(_tell_owner, account.service, account.scope.stored(endpoint_id), None)
     return known.waiting
 
 
 @_in_turn
-async def pause(service: Service, endpoint_id: str) -> EndpointState:
+async def pause(account: Account, endpoint_id: str) -> EndpointState:
     """Deliver nothing until `resume`; everything waits. Raises `SettingsError`."""
-    values: dict[str, Any] = {"paused_at": service.clock.now(), "paused_reason": "somebody paused it"}
-    await service.delivery.change(endpoint_id, endpoints.update, unless_paused=True, **values)
-    return await _known(service, endpoint_id)
+    values: dict[str, Any] = {"paused_at": account.clock.now(), "paused_reason": "somebody paused it"}
+    await account.service.delivery.change(
+        account.scope.stored(endpoint_id), endpoints.update, unless_paused=True, **values
+    )
+    return await _known(account, endpoint_id)
 
 
 @_in_turn
 async def resume(
-    service: Service, endpoint_id: str, *, after: int | None = None, since: datetime | None = None, newest: bool = False
+    account: Account, endpoint_id: str, *, after: int | None = None, since: datetime | None = None, newest: bool = False
 ) -> EndpointState:
     """End a pause, and go on where delivery stopped.
 
     Or go on behind the notification of number `after`, with those made `since` a time, or with the `newest` alone,
     that is with what comes from now on. What arrived before is delivered again. Raises `SettingsError`.
     """
-    known = await _known(service, endpoint_id)
+    known = await _known(account, endpoint_id)
     if after is None:
         after = known.cursor
     if newest or since is not None:
-        after = await asyncio.to_thread(log.number_before, service.store, since)
-    _, last = await asyncio.to_thread(service.ends)
+        after = await asyncio.to_thread(log.number_before, account.store, since)
+    _, last = await asyncio.to_thread(account.ends)
     if after > max(last, known.cursor):
         raise SettingsError(f"after is {after}; the last notification has the number {last}")
     values: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
-    values |= {"attempts": 0, "cursor": after, "changed_at": service.clock.now()}
-    await service.delivery.change(endpoint_id, endpoints.update, **values)
-    return await _known(service, endpoint_id)
+    values |= {"attempts": 0, "cursor": after, "changed_at": account.clock.now()}
+    await account.service.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
+    return await _known(account, endpoint_id)
 
 
-async def _known(service: Service, endpoint_id: str) -> EndpointState:
-    known = await asyncio.to_thread(service.endpoint, endpoint_id)
+async def test(account: Account, endpoint_id: str) -> Answer:
+    """Send a message of the type `test` now. Raises `SettingsError` for an unknown endpoint."""
+    await _known(account, endpoint_id)
+    return await account.service.delivery.test(account.scope.stored(endpoint_id))
+
+
+async def _known(account: Account, endpoint_id: str) -> EndpointState:
+    known = await asyncio.to_thread(account.endpoint, endpoint_id)
     if known is None:
         raise SettingsError(f"there is no endpoint {endpoint_id!r}")
     return known

@@ -19,8 +19,9 @@ from sardonyx.store.delivery import log
 from sardonyx.store.delivery.log import Filter
 from sardonyx.store.delivery.log_end import LogEnd
 from sardonyx.store.records import StoredNotification
+from sardonyx.store.scope import EVERYTHING, Scope, prefix_in, without_prefix
 
-__all__ = ["Entry", "Follower", "Log", "as_fields"]
+__all__ = ["Entry", "Follower", "Log", "as_fields", "filter_of"]
 
 _AT_A_TIME = 1000
 _INBOX = 1000
@@ -36,14 +37,25 @@ _log = logging.getLogger("sardonyx")
 class Entry:
     """A notification with its place in the log, and as JSON, which all who are told share."""
 
-    def __init__(self, notification: StoredNotification) -> None:
+    def __init__(self, notification: StoredNotification, prefix: str = "") -> None:
+        """`prefix` is that of the tenant who reads it."""
         self.notification = notification
         self.number = notification.number
+        self._prefix = prefix
+
+    @cached_property
+    def shown(self) -> StoredNotification:
+        """The notification with its ids as its reader writes them."""
+        return without_prefix(self.notification, self._prefix)
+
+    def read_by(self, prefix: str) -> Entry:
+        """The entry for the tenant of a prefix, or else for the operator."""
+        return Entry(self.notification, prefix) if prefix else self
 
     @cached_property
     def json(self) -> bytes:
         """What endpoints and event streams receive."""
-        return to_json(as_fields(self.notification))
+        return to_json(as_fields(self.shown))
 
 
 def as_fields(notification: StoredNotification) -> dict[str, Any]:
@@ -67,10 +79,18 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
     return fields
 
 
+def filter_of(scope: Scope, subscription_id: str | None) -> Filter:
+    """Selects the notifications of one subscription of a scope, or of all."""
+    if subscription_id is not None:
+        return "subscription_id", scope.stored(subscription_id)
+    return ("prefix", scope.prefix) if scope.prefix else None
+
+
 class Follower:
     """Reads the log from some place on, and waits at its end."""
 
-    def __init__(self, log: Log, key: Filter, after: int, deleted: int) -> None:
+    def __init__(self, log: Log, key: Filter, after: int, deleted: int, prefix: str = "") -> None:
+        self._prefix = prefix
         self.position = after
         """The number of the last notification that was taken."""
         self.gap: int | None = None
@@ -109,7 +129,7 @@ class Follower:
                 found = [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
             if found:
                 self.position = found[-1].number
-                return found
+                return [entry.read_by(self._prefix) for entry in found]
             if self._is_behind or self._inbox:
                 # That came while the store was read.
                 continue
@@ -168,18 +188,20 @@ class Log:
         return self._log_end.horizon.held_seconds
 
     def follow(
-        self, *, endpoint: str | None = None, subscription_id: str | None = None, after: int = 0, deleted: int = 0
+        self,
+        *,
+        endpoint: str | None = None,
+        subscription_id: str | None = None,
+        after: int = 0,
+        deleted: int = 0,
+        scope: Scope = EVERYTHING,
     ) -> Follower:
-        """Follow the notifications of an endpoint, of a subscription, or all, behind a number.
+        """Follow the notifications of an endpoint, or of one or all subscriptions of a scope, behind a number.
 
         The follower knows that old ones were `deleted` up to a number; of later ones it tells.
         """
-        key = None
-        if endpoint is not None:
-            key = ("endpoint", endpoint)
-        elif subscription_id is not None:
-            key = ("subscription_id", subscription_id)
-        follower = Follower(self, key, after, deleted)
+        key = filter_of(scope, subscription_id) if endpoint is None else ("endpoint", endpoint)
+        follower = Follower(self, key, after, deleted, scope.prefix or prefix_in(endpoint))
         self._followers.setdefault(key, set()).add(follower)
         self._newcomers.add(follower)
         if endpoint is None:
@@ -251,8 +273,8 @@ class Log:
             found = await asyncio.to_thread(self._read_followed, self.end, up_to, filters) if self._followers else []
             by_key: dict[Filter, list[Entry]] = {}
             for entry in found:
-                told = entry.notification
-                for key in (("endpoint", told.endpoint or ""), ("subscription_id", told.subscription_id), None):
+                endpoint, name = entry.notification.endpoint or "", entry.notification.subscription_id
+                for key in (("endpoint", endpoint), ("subscription_id", name), ("prefix", prefix_in(name)), None):
                     if key in self._followers:
                         by_key.setdefault(key, []).append(entry)
             # Nothing may come between these: a follower that reads the store reads up to the end.

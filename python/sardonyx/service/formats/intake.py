@@ -91,21 +91,21 @@ class Intake:
             return document
         return Incoming(document.document_id, document.payload, document.stream, None, facts, has_stated_id=True)
 
-    def deferred_warnings(self, subscription: Subscription) -> list[str]:
+    def deferred_warnings(self, subscription: Subscription, streams: Iterable[str]) -> list[str]:
         """Warnings for a join or delayed subscription that reads an envelope: these see only stored documents."""
         return [
             f"the subscription {subscription.subscription_id!r} reads the envelope {envelope.root}, which the stream "
             f"{stream!r} may remove before joins and delayed subscriptions are matched; query the document inside, "
             "or set `unwrap: false` for the stream"
-            for stream in ([subscription.stream] if subscription.stream else self._settings.streams)
+            for stream in ([subscription.stream] if subscription.stream else streams)
             for envelope in self._envelopes(stream)
             if envelope.is_read_by(subscription)
         ]
 
-    def stream_warning(self, stream: str | None, has_area: bool) -> str | None:
-        """A warning for a subscription whose stream looks mistyped, or whose area has no effect."""
+    def stream_warning(self, stream: str | None, has_area: bool, is_checked: bool) -> str | None:
+        """A warning for a subscription whose stream looks mistyped, unless that `is_checked`, or whose area is idle."""
         configured = list(self._settings.streams)
-        is_unknown = configured and stream not in (*configured, NOTICES)
+        is_unknown = configured and not is_checked and stream not in (*configured, NOTICES)
         if stream and is_unknown and not self._queries.documents(stream=stream, limit=1):
             meant = get_close_matches(stream.lower(), configured, 1)
             advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
@@ -153,5 +153,5 @@ class Intake:
         words = [word for each in self._envelopes(stream) for word in (each.root, each.namespace.rstrip("*")) if word]
         for name in Lookup(self._queries.store).deferred_subscriptions(stream, words, _CHECKED):
             known = self._queries.subscription(name)
-            for warning in self.deferred_warnings(known.subscription) if known else ():
+            for warning in self.deferred_warnings(known.subscription, self._settings.streams) if known else ():
                 _logger.warning("%s", warning)

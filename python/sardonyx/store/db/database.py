@@ -76,6 +76,7 @@ class Database:
             is_upgraded = migrate(connection, self.namespace)
             self.engine.update_execution_options(
                 has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
+                has_tenants=is_upgraded,
                 drains={table for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)},
             )
             is_ours = is_own_file(Catalog.of(connection, self.namespace))
@@ -173,6 +174,18 @@ def version_of(connection: sa.Connection) -> int:
 def has_extras(connection: sa.Connection | sa.Engine) -> bool:
     """Whether the tables of held notifications, shared results and derived documents exist for this role."""
     return bool(connection.get_execution_options()["has_extras"])
+
+
+def has_tenants(connection: sa.Connection) -> bool:
+    """Whether the store has the columns of suspension and isolation. One of a release is usable without an upgrade."""
+    known: bool | None = connection.get_execution_options().get("has_tenants")
+    return known or "suspended_at" in connection.exec_driver_sql("SELECT * FROM subscription LIMIT 0").keys()  # noqa: SIM118
+
+
+def is_in_force(connection: sa.Connection) -> sa.ColumnElement[bool]:
+    """Whether a subscription belongs into the shared index: it is neither suspended nor isolated."""
+    known = tables.subscription.c
+    return known.suspended_at.is_(None) & known.is_isolated.is_(None) if has_tenants(connection) else sa.true()
 
 
 def may_drain(connection: sa.Connection, queue: sa.Table) -> bool:

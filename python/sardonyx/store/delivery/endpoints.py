@@ -48,13 +48,6 @@ def load(store: Store, **wanted: str) -> list[Any]:
         return list(connection.execute(asked))
 
 
-def endpoint_names(store: Store, most: int = 100) -> list[str] | None:
-    """The names of all endpoints; None if there are more than `most`."""
-    with store.reading() as connection:
-        names = list(connection.scalars(sa.select(_endpoint.endpoint_id).order_by("endpoint_id").limit(most + 1)))
-    return names if len(names) <= most else None
-
-
 def create(store: Store, endpoint_id: str, **values: Any) -> None:
     """Add an endpoint whose cursor is the end of the log."""
     end = sa.select(sa.func.coalesce(sa.func.max(tables.notification.c.number), 0)).scalar_subquery()

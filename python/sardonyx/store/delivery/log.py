@@ -9,29 +9,41 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import as_records
+from sardonyx.store.db.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.records import StoredNotification
 
 _MANY_FOLLOWED = 300
 LONGEST_PAYLOAD = 20_000
 """Bytes of a document that comes with its notification; longer ones are to be fetched."""
 Filter = tuple[str, str] | None
-"""A column (`endpoint` or `subscription_id`) and its value; None selects all notifications."""
+"""`endpoint`, `subscription_id` or a tenant's `prefix`, and its value; None selects all notifications."""
 _Page = list[StoredNotification]
 _notification = tables.notification.c
 
 
 def read(store: Store, after: int, up_to: int, limit: int, key: Filter) -> tuple[_Page, int]:
     """The next notifications, and the highest number that retention had deleted when they were read."""
-    found = _select(store, after, up_to, limit, sa.true() if key is None else _notification[key[0]] == key[1])
+    found = _select(store, after, up_to, limit, _condition(key))
     with store.reading() as connection:
         return found, int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+
+
+def _condition(key: Filter) -> sa.ColumnElement[bool]:
+    if key is None:
+        return sa.true()
+    return is_prefixed(_notification.subscription_id, key[1]) if key[0] == "prefix" else _notification[key[0]] == key[1]
 
 
 def read_any(store: Store, after: int, up_to: int, limit: int, keys: Collection[Filter]) -> _Page:
     """The next notifications that have an endpoint or pass one of the filters, and perhaps others."""
     names = [key[1] for key in keys if key is not None and key[0] == "subscription_id"]
-    wanted = sa.or_(_notification.endpoint.is_not(None), _notification.subscription_id.in_(names))
-    return _select(store, after, up_to, limit, sa.true() if None in keys or len(names) > _MANY_FOLLOWED else wanted)
+    prefixes = [key[1] for key in keys if key is not None and key[0] == "prefix"]
+    column = _notification.subscription_id
+    wanted = sa.or_(_notification.endpoint.is_not(None), column.in_(names))
+    if prefixes:
+        wanted |= has_prefix(column) & prefix_of(column).in_(prefixes)
+    is_all = None in keys or len(names) + len(prefixes) > _MANY_FOLLOWED
+    return _select(store, after, up_to, limit, sa.true() if is_all else wanted)
 
 
 def _select(store: Store, after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool]) -> _Page:

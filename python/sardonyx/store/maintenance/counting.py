@@ -16,12 +16,12 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
+from sardonyx.store.scope import NOTICES
 
 __all__ = ["NOTICES", "Silence", "count_matches", "is_uncounted", "mark_reported", "silent"]
 
-NOTICES = "notices"
-"""The stream in which the service tells what people should know; its documents are no matches."""
-
+_OWN_NOTICES = f"@%:{NOTICES}"
+"""The pattern of tenants' streams of notices."""
 _FEW = 10_000
 """So many notifications are counted at once."""
 _MANY = 1_000_000
@@ -43,7 +43,8 @@ SELECT s.number, count(*), min(n.notified_at), max(n.notified_at)
 FROM notification AS n CROSS JOIN subscription AS s
 WHERE n.number > :after AND n.number <= :up_to AND s.subscription_id = n.subscription_id
     AND s.number > :counted AND n.notified_at >= s.changed_at
-    AND NOT EXISTS (SELECT 1 FROM document AS d WHERE d.number = n.document AND d.stream = :notices)
+    AND NOT EXISTS (SELECT 1 FROM document AS d WHERE d.number = n.document
+        AND (d.stream = :notices OR d.stream LIKE :own_notices))
 GROUP BY s.number ORDER BY s.number
 """)
 
@@ -86,7 +87,7 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
         end, counted = start + min(waiting, _MANY), 0
         with store.writing() as connection:
             connection.execute(sa.update(tables.store).values(counting_up_to=end, counted_subscription=0))
-    given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES}
+    given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES, "own_notices": _OWN_NOTICES}
     with store.reading() as connection:
         found = connection.execute(_FOUND, given)
         for rows in found.partitions(_WRITTEN_AT_A_TIME):
@@ -113,6 +114,7 @@ def is_uncounted() -> sa.ColumnElement[bool]:
         _told.subscription_id == _subscription.subscription_id,
         _told.number > counted,
         sa.func.coalesce(_document.stream, "") != NOTICES,
+        sa.func.coalesce(_document.stream, "").not_like(_OWN_NOTICES),
     ).exists()
 
 
@@ -148,7 +150,7 @@ def silent(store: Store, now: datetime, *, learnt: bool) -> list[Silence]:
             is_unusual = sa.and_(silence > _UNUSUAL * usual, silence > _SHORT.total_seconds())
             found = found | sa.and_(expected.is_(None), _subscription.match_count >= _FEW_MATCHES, is_unusual)
         asked = sa.select(_subscription.subscription_id, last.label("since")).where(
-            found, _subscription.silence_told_at.is_(None), ~is_uncounted()
+            found, _subscription.silence_told_at.is_(None), _subscription.suspended_at.is_(None), ~is_uncounted()
         )
         return [Silence(name, since) for name, since in connection.execute(asked.limit(1000))]
 

@@ -8,8 +8,9 @@ from datetime import datetime, timedelta
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.maintenance.counting import NOTICES
+from sardonyx.store.reading.history import last_document
 from sardonyx.store.reading.queries import next_stream
+from sardonyx.store.scope import NOTICES, prefix_in
 
 __all__ = ["delete_dead_letter", "delete_old"]
 
@@ -37,16 +38,16 @@ def delete_old(store: Store, keep_days: Mapping[str, float | None], now: datetim
     there also after an error.
     """
     stream: str | None = _next_stream(store, None)
-    last, size = _last_document(store), _DELETED_AT_A_TIME
+    last, size = last_document(store), _DELETED_AT_A_TIME
     while stream is not None:
-        days = keep_days.get(stream, _KEPT_DAYS.get(stream))
+        days = keep_days.get(stream, _KEPT_DAYS.get(stream.removeprefix(prefix_in(stream))))
         while days is not None and (numbers := _old_documents(store, stream, now, days, size)):
             gaps.update(_delete_documents(store, numbers))
             if store.engine.dialect.name != "sqlite":
                 # Nobody takes turns.
                 continue
             # Publishers take turns with this. It deletes more than they write, or the store would grow for ever.
-            before, last = last, _last_document(store)
+            before, last = last, last_document(store)
             size = min(max(_DELETED_AT_A_TIME, 2 * (last - before)), _MOST_DELETED_AT_A_TIME)
         stream = _next_stream(store, stream)
     for table, moment, days in (
@@ -56,11 +57,6 @@ def delete_old(store: Store, keep_days: Mapping[str, float | None], now: datetim
         while _delete_first(store, table, moment, now, days):
             pass
     gaps.update(_delete_of_joins(store, now - timedelta(days=30)))
-
-
-def _last_document(store: Store) -> int:
-    with store.reading() as connection:
-        return int(connection.scalar(sa.select(sa.func.max(_document.number))) or 0)
 
 
 def _next_stream(store: Store, after: str | None) -> str | None:

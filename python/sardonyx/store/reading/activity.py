@@ -40,12 +40,14 @@ def activity(queries: Queries, now: datetime | None = None, span: timedelta = ti
     """
     now = now or datetime.now(UTC)
     since = now - span
-    has_matched = sa.exists().where(_notification.document == _document.number)
-    newest = sa.select(_document.received_at, has_matched).order_by(_document.number.desc()).limit(MANY)
+    scope = queries.scope
+    is_own = scope.owns(_notification.subscription_id)
+    has_matched = sa.exists().where(_notification.document == _document.number, is_own)
+    newest = scope.newest_documents(sa.select(_document.received_at, has_matched), None, MANY)
     with queries.store.reading() as connection:
         rows = [(moment, bool(matched)) for moment, matched in connection.execute(newest)]
-        told = _recent(connection, _notification.number, _notification.notified_at, since)
-        refused = _recent(connection, _letter.number, _letter.refused_at, since)
+        told = _recent(connection, _notification.notified_at, is_own, since)
+        refused = _recent(connection, _letter.refused_at, scope.owns(_letter.subscription_id), since)
     recent = [(moment, matched) for moment, matched in rows if moment > since]
     # A new service has no long past, and what is not counted is not shown.
     is_part = len(recent) == MANY or (len(rows) == len(recent) and recent)
@@ -60,8 +62,10 @@ def activity(queries: Queries, now: datetime | None = None, span: timedelta = ti
     return Activity(start, len(recent), told, refused, shown)
 
 
-def _recent(connection: sa.Connection, number: sa.Column[int], moment: sa.Column[datetime], since: datetime) -> int:
-    newest = sa.select(moment).order_by(number.desc()).limit(MANY).subquery()
+def _recent(
+    connection: sa.Connection, moment: sa.Column[datetime], is_own: sa.ColumnElement[bool], since: datetime
+) -> int:
+    newest = sa.select(moment).where(is_own).order_by(moment.table.c.number.desc()).limit(MANY).subquery()
     return connection.execute(sa.select(sa.func.count()).where(newest.c[0] > since)).scalar_one()
 
 
@@ -69,7 +73,7 @@ def batch_sizes(queries: Queries, attempts: Sequence[Attempt]) -> list[int]:
     """How many notifications each request carried, of those that are still stored."""
     counts = [
         sa.select(sa.func.count())
-        .where(_notification.endpoint == each.endpoint)
+        .where(_notification.endpoint == queries.scope.stored(each.endpoint))
         .where(_notification.number.between(each.first_notification, each.last_notification))
         for each in attempts
     ]

@@ -2,33 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 import sqlalchemy as sa
 
+from sardonyx.model import Document
 from sardonyx.store import Store, tables
+from sardonyx.store.scope import EVERYTHING, Scope
 
 _PAGE_ROWS = 50
 _INLINE_BYTES = 64 * 1024
 _document, _notification = tables.document.c, tables.notification.c
 
 
-def newest_documents(store: Store, stream: str | None) -> Iterator[Any]:
+def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
     """Rows of `number`, `stream`, `received_at`, `size` and `payload`, newest first. A large payload is None."""
     size = sa.func.length(_document.payload)
     payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
     query = sa.select(_document.number, _document.stream, _document.received_at, size.label("size"), payload)
-    if stream is not None:
-        query = query.where(_document.stream == stream)
-    page = query = query.order_by(_document.number.desc()).limit(_PAGE_ROWS)
+    page = scope.newest_documents(query, stream, _PAGE_ROWS)
     while True:
         with store.reading() as connection:
             rows = connection.execute(page).all()
         yield from rows
         if len(rows) < _PAGE_ROWS:
             return
-        page = query.where(_document.number < rows[-1].number)
+        page = scope.newest_documents(query, stream, _PAGE_ROWS, _document.number < rows[-1].number)
+
+
+def documents_after(store: Store, number: int, streams: Collection[str]) -> Iterator[tuple[int, Document]]:
+    """The documents of some streams after a number, with their numbers, oldest first."""
+    query = tables.document.select().where(_document.stream.in_(streams)).order_by("number").limit(_PAGE_ROWS)
+    while True:
+        with store.reading() as connection:
+            rows = connection.execute(query.where(_document.number > number)).all()
+        if not rows:
+            return
+        for row in rows:
+            yield row.number, Document(row.document_id, row.payload, row.stream, row.timestamp, arrival=row.received_at)
+        number = rows[-1].number
+
+
+def last_document(store: Store) -> int:
+    """The number of the newest document; 0 if there is none."""
+    with store.reading() as connection:
+        return int(connection.scalar(sa.select(sa.func.max(_document.number))) or 0)
 
 
 def payload_of(store: Store, number: int) -> bytes | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -12,7 +11,7 @@ from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import as_records
-from sardonyx.store.reading import search
+from sardonyx.store.reading import history, search
 from sardonyx.store.records import (
     Attempt,
     Cause,
@@ -25,6 +24,8 @@ from sardonyx.store.records import (
     StoredSubscription,
     Story,
 )
+from sardonyx.store.scope import EVERYTHING, Scope
+from sardonyx.store.tenants import as_subscription
 
 __all__ = ["MANY", "Queries", "next_stream"]
 
@@ -43,12 +44,12 @@ _DOCUMENT = (
     _document.timestamp,
     _document.received_at,
     sa.func.length(_document.payload).label("size"),
+)
+_NOTIFIED = (
     sa.select(sa.func.count())
     .select_from(tables.notification)
     .where(_notification.document == _document.number)
     .correlate(tables.document)
-    .scalar_subquery()
-    .label("notifications"),
 )
 _BACKLOG = (
     sa.select(_notification.number)
@@ -62,44 +63,76 @@ _IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(Non
 
 
 class Queries:
-    """Reads of one store."""
+    """Reads of one store, restricted to a scope; ids are given and returned as its tenant writes them."""
 
-    def __init__(self, store: Store, broker_settings: BrokerSettings | None = None) -> None:
+    def __init__(self, store: Store, broker_settings: BrokerSettings | None = None, scope: Scope = EVERYTHING) -> None:
         self.store = store
         self.broker_settings = broker_settings
+        self.scope = scope
+
+    def _subscriptions(self, *columns: Any) -> sa.Select[*tuple[Any, ...]]:
+        return sa.select(*columns or [tables.subscription]).where(self.scope.owns(_subscription.subscription_id))
+
+    def _letters(self, *columns: Any) -> sa.Select[*tuple[Any, ...]]:
+        return sa.select(*columns or _LETTER).where(self.scope.owns(_letter.subscription_id))
+
+    def _endpoints(self, *columns: Any) -> sa.Select[*tuple[Any, ...]]:
+        return sa.select(*columns or [tables.endpoint, _WAITING]).where(self.scope.owns(_endpoint.endpoint_id))
+
+    def _document_columns(self) -> tuple[Any, ...]:
+        notified = _NOTIFIED.where(self.scope.owns(_notification.subscription_id))
+        return (*_DOCUMENT, notified.scalar_subquery().label("notifications"))
+
+    def _as_subscription(self, row: Any) -> StoredSubscription:
+        fields = (getattr(row, name) for name in tuple(StoredSubscription.__dataclass_fields__)[2:])
+        return self.scope.record(StoredSubscription(row.number, self.scope.record(as_subscription(row)), *fields))
 
     def subscriptions(
-        self, search_for: str = "", *, stream: str | None = None, after: int = 0, limit: int = 50
+        self,
+        search_for: str = "",
+        *,
+        stream: str | None = None,
+        after: int = 0,
+        limit: int = 50,
+        only_suspended: bool = False,
     ) -> list[StoredSubscription]:
         """Subscriptions whose id or query contains a text, in the order of their numbers, behind the number `after`."""
-        asked = sa.select(tables.subscription).order_by(_subscription.number)
+        asked = self._subscriptions().order_by(_subscription.number)
+        stream = None if stream is None else self.scope.stored_stream(stream)
         with self.store.reading() as connection:
-            if search_for:
-                numbers = search.find(connection, search_for, stream, after, limit)
+            if search_for and not only_suspended:
+                numbers = search.find(connection, search_for, stream, after, limit, self.scope)
                 asked = asked.where(_subscription.number.in_(numbers))
             else:
                 asked = asked.where(_subscription.number > after).limit(limit)
                 asked = asked if stream is None else asked.where(_subscription.stream == stream)
-            return [_as_subscription(row) for row in connection.execute(asked).all()]
+            if only_suspended:
+                asked = asked.where(_subscription.suspended_at.is_not(None), search.contains(search_for, self.scope))
+            return [self._as_subscription(row) for row in connection.execute(asked).all()]
 
     def all_delayed(self) -> dict[str, Subscription]:
         """The subscriptions that have a delay, by id."""
-        asked = sa.select(tables.subscription).where(_subscription.delay_seconds.is_not(None))
+        asked = self._subscriptions().where(_subscription.delay_seconds.is_not(None))
         with self.store.reading() as connection:
-            return {row.subscription_id: _as_subscription(row).subscription for row in connection.execute(asked)}
+            return {
+                self.scope.shown(row.subscription_id): self.scope.record(as_subscription(row))
+                for row in connection.execute(asked)
+            }
 
     def all_joins(self) -> list[Subscription]:
         """The subscriptions that are joins."""
-        asked = sa.select(tables.subscription).where(_subscription.language == "xscl")
+        asked = self._subscriptions().where(_subscription.language == "xscl")
         with self.store.reading() as connection:
-            return [_as_subscription(row).subscription for row in connection.execute(asked)]
+            return [self.scope.record(as_subscription(row)) for row in connection.execute(asked)]
 
     def subscription(self, subscription_id: str) -> StoredSubscription | None:
         """The subscription of this id, if there is one."""
-        asked = sa.select(tables.subscription).where(_subscription.subscription_id == subscription_id)
+        asked = sa.select(tables.subscription).where(
+            _subscription.subscription_id == self.scope.stored(subscription_id)
+        )
         with self.store.reading() as connection:
             row = connection.execute(asked).one_or_none()
-        return None if row is None else _as_subscription(row)
+        return None if row is None else self._as_subscription(row)
 
     def documents(
         self,
@@ -112,37 +145,37 @@ class Queries:
         numbers: list[int] | None = None,
     ) -> list[StoredDocument]:
         """The newest documents first; `before` a number for the next page, `after` one for what is new."""
-        asked = sa.select(*_DOCUMENT).order_by(_document.number.desc()).limit(limit)
-        if stream is not None:
-            asked = asked.where(_document.stream == stream)
+        conditions = []
         if before is not None:
-            asked = asked.where(_document.number < before)
+            conditions.append(_document.number < before)
         if after is not None:
-            asked = asked.where(_document.number > after)
+            conditions.append(_document.number > after)
         if numbers is not None:
-            asked = asked.where(_document.number.in_(numbers))
+            conditions.append(_document.number.in_(numbers))
         if only_matched:
-            asked = asked.where(sa.exists().where(_notification.document == _document.number))
+            is_own = self.scope.owns(_notification.subscription_id)
+            conditions.append(sa.exists().where(_notification.document == _document.number, is_own))
+        asked = self.scope.newest_documents(sa.select(*self._document_columns()), stream, limit, *conditions)
         with self.store.reading() as connection:
-            return [_as_document(row) for row in connection.execute(asked)]
+            return [self.scope.record(_as_document(row)) for row in connection.execute(asked)]
 
     def document(self, number: int) -> StoredDocument | None:
         """A document with its payload."""
-        asked = sa.select(*_DOCUMENT, _document.payload).where(_document.number == number)
+        asked = sa.select(*self._document_columns(), _document.payload).where(_document.number == number)
         with self.store.reading() as connection:
-            row = connection.execute(asked).one_or_none()
-        return None if row is None else _as_document(row)
+            row = connection.execute(asked.where(self.scope.documents())).one_or_none()
+        return None if row is None else self.scope.record(_as_document(row))
 
     def document_size(self, *numbers: int | None) -> int:
         """The size of the largest of some documents, without loading it; 0 if none is stored."""
         asked = sa.select(sa.func.max(sa.func.length(_document.payload))).where(_document.number.in_(numbers))
         with self.store.reading() as connection:
-            return int(connection.scalar(asked) or 0)
+            return int(connection.scalar(asked.where(self.scope.documents())) or 0)
 
     def document_number(self, stream: str | None, document_id: str) -> int | None:
         """The number of the document that has this id in a stream."""
         asked = sa.select(_document.number).where(
-            _document.stream == (stream or ""), _document.document_id == document_id
+            _document.stream == self.scope.stored_stream(stream or ""), _document.document_id == document_id
         )
         with self.store.reading() as connection:
             number: int | None = connection.scalar(asked)
@@ -152,10 +185,12 @@ class Queries:
         """The payloads of some documents, by number."""
         asked = sa.select(_document.number, _document.payload).where(_document.number.in_(numbers))
         with self.store.reading() as connection:
-            return {row.number: row.payload for row in connection.execute(asked)}
+            return {row.number: row.payload for row in connection.execute(asked.where(self.scope.documents()))}
 
     def stored_streams(self, limit: int = 100) -> list[str]:
-        """The first streams that have documents, by name."""
+        """The first streams that have documents, by name; for a tenant, those that it may read."""
+        if self.scope.streams is not None:
+            return [self.scope.shown(name) for name in self.scope.streams]
         found = [""]
         with self.store.reading() as connection:
             while len(found) <= limit and (stream := next_stream(connection, found[-1])):
@@ -163,7 +198,9 @@ class Queries:
         return found[1:]
 
     def sources(self) -> list[SourceState]:
-        """All feeds and folders that were read."""
+        """All feeds and folders that were read; they are the operator's."""
+        if self.scope.tenant is not None:
+            return []
         asked = sa.select(*(tables.source.c[name] for name in SourceState.__dataclass_fields__))
         with self.store.reading() as connection:
             return [SourceState(*row) for row in connection.execute(asked.order_by(tables.source.c.source_id))]
@@ -177,7 +214,7 @@ class Queries:
         places: dict[str, list[int]] = {}
         for each in told:
             if each.endpoint is not None:
-                places.setdefault(each.endpoint, []).append(each.number)
+                places.setdefault(self.scope.stored(each.endpoint), []).append(each.number)
         attempts: list[Attempt] = []
         with self.store.reading() as connection:
             for name, numbers in places.items():
@@ -187,12 +224,13 @@ class Queries:
                     _attempt.first_notification <= numbers[-1],
                 )
                 attempts += [
-                    _as_attempt(row) for row in connection.execute(brought.order_by(_attempt.number).limit(100))
+                    self.scope.record(_as_attempt(row))
+                    for row in connection.execute(brought.order_by(_attempt.number).limit(100))
                 ]
             cursors = sa.select(_endpoint.endpoint_id, _endpoint.cursor).where(_endpoint.endpoint_id.in_(places))
-            arrived = {row.endpoint_id: row.cursor for row in connection.execute(cursors)}
-            faults = sa.select(*_LETTER).where(_letter.document == number).order_by(_letter.number).limit(100)
-            letters = tuple(_as_letter(row) for row in connection.execute(faults))
+            arrived = {self.scope.shown(row.endpoint_id): row.cursor for row in connection.execute(cursors)}
+            faults = self._letters().where(_letter.document == number).order_by(_letter.number).limit(100)
+            letters = tuple(self.scope.record(_as_letter(row)) for row in connection.execute(faults))
         attempts.sort(key=lambda attempt: attempt.attempted_at)
         return Story(document, tuple(told), tuple(attempts), arrived, letters)
 
@@ -208,16 +246,23 @@ class Queries:
     ) -> list[StoredNotification]:
         """Notifications behind a place in the log, in its order, or the `newest` first."""
         asked = sa.select(tables.notification).where(_notification.number > after)
+        if subscription_id is None and endpoint is None:  # these have the prefix, and better indexes
+            asked = asked.where(self.scope.owns(_notification.subscription_id))
         for column, value in (
-            (_notification.subscription_id, subscription_id),
-            (_notification.endpoint, endpoint),
+            (_notification.subscription_id, self.scope.stored(subscription_id)),
+            (_notification.endpoint, self.scope.stored(endpoint)),
             (_notification.document, document),
         ):
             if value is not None:
                 asked = asked.where(column == value)
         asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         with self.store.reading() as connection:
-            return as_records(connection, self.store.notification_ids, connection.execute(asked).all())
+            found = as_records(connection, self.store.notification_ids, connection.execute(asked).all())
+        return [self.scope.record(each) for each in found]
+
+    def newest_matches(self, subscription_id: str, limit: int) -> Sequence[Any]:
+        """Rows of `document`, `document_id` and `notified_at` for one subscription, without loading results."""
+        return history.newest_notifications(self.store, self.scope.stored(subscription_id), limit)
 
     def endpoints(
         self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
@@ -226,58 +271,78 @@ class Queries:
 
         `only_unhealthy` selects those that are failing or paused.
         """
-        asked = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id > after)
+        asked = self._endpoints().where(_endpoint.endpoint_id > self.scope.stored(after))
         if search_for:
-            columns = (_endpoint.endpoint_id, _endpoint.url)
+            columns = (sa.func.substr(_endpoint.endpoint_id, len(self.scope.prefix) + 1, type_=sa.Text), _endpoint.url)
             asked = asked.where(sa.or_(*(column.icontains(search_for, autoescape=True) for column in columns)))
         if only_unhealthy:
             asked = asked.where(_IS_FAILING | _IS_PAUSED)
         with self.store.reading() as connection:
-            return [_as_endpoint(row) for row in connection.execute(asked.order_by(_endpoint.endpoint_id).limit(limit))]
+            rows = connection.execute(asked.order_by(_endpoint.endpoint_id).limit(limit))
+            return [self.scope.record(_as_endpoint(row)) for row in rows]
+
+    def endpoint_names(self, most: int = 100) -> list[str] | None:
+        """The names of all endpoints; None if there are more than `most`."""
+        asked = self._endpoints(_endpoint.endpoint_id).order_by(_endpoint.endpoint_id).limit(most + 1)
+        with self.store.reading() as connection:
+            names = [self.scope.shown(name) for name in connection.scalars(asked)]
+        return names if len(names) <= most else None
+
+    def endpoint_count(self) -> int:
+        """How many endpoints there are."""
+        with self.store.reading() as connection:
+            return int(connection.scalar(self._endpoints(sa.func.count()).select_from(tables.endpoint)))
 
     def endpoint(self, endpoint_id: str) -> EndpointState | None:
         """The endpoint of this name, if there is one."""
-        asked = sa.select(tables.endpoint, _WAITING).where(_endpoint.endpoint_id == endpoint_id)
+        asked = self._endpoints().where(_endpoint.endpoint_id == self.scope.stored(endpoint_id))
         with self.store.reading() as connection:
             row = connection.execute(asked).one_or_none()
-        return None if row is None else _as_endpoint(row)
+        return None if row is None else self.scope.record(_as_endpoint(row))
 
     def delivery_totals(self) -> DeliveryTotals:
         """The backlog and health of all endpoints, read with one statement."""
         counts = (sa.func.count().filter(each) for each in (_IS_FAILING, _IS_PAUSED, _IS_FAILING | _IS_PAUSED))
-        asked = sa.select(sa.func.sum(_WAITING), *counts).select_from(tables.endpoint)
+        asked = self._endpoints(sa.func.sum(_WAITING), *counts).select_from(tables.endpoint)
         with self.store.reading() as connection:
             return DeliveryTotals(*(int(value or 0) for value in connection.execute(asked).one()))
 
     def attempts(self, endpoint_id: str, limit: int = 50, *, before: int | None = None) -> list[Attempt]:
         """The last requests to an endpoint, the newest first; `before` a number for the next page."""
-        asked = sa.select(tables.attempt).where(_attempt.endpoint == endpoint_id).order_by(_attempt.number.desc())
+        asked = sa.select(tables.attempt).where(_attempt.endpoint == self.scope.stored(endpoint_id))
+        asked = asked.order_by(_attempt.number.desc())
         if before is not None:
             asked = asked.where(_attempt.number < before)
         with self.store.reading() as connection:
-            return [_as_attempt(row) for row in connection.execute(asked.limit(limit))]
+            return [self.scope.record(_as_attempt(row)) for row in connection.execute(asked.limit(limit))]
 
     def dead_letters(
         self, *, kind: str | None = None, before: int | None = None, limit: int = 50
     ) -> list[StoredLetter]:
         """The newest dead letters first; `before` a number for the next page."""
-        asked = sa.select(*_LETTER).order_by(_letter.number.desc()).limit(limit)
+        asked = self._letters().order_by(_letter.number.desc()).limit(limit)
         if kind is not None:
             asked = asked.where(_letter.kind == kind)
         if before is not None:
             asked = asked.where(_letter.number < before)
         with self.store.reading() as connection:
-            return [_as_letter(row) for row in connection.execute(asked)]
+            return [self.scope.record(_as_letter(row)) for row in connection.execute(asked)]
+
+    def dead_letter(self, number: int) -> StoredLetter | None:
+        """The dead letter of this number, if there is one."""
+        with self.store.reading() as connection:
+            row = connection.execute(self._letters().where(_letter.number == number)).one_or_none()
+        return None if row is None else self.scope.record(_as_letter(row))
 
     def dead_letter_size(self, number: int) -> int:
         """The size of a refused document, without loading it; 0 if none is stored."""
-        asked = sa.select(sa.func.length(_letter.payload)).where(_letter.number == number)
+        asked = self._letters(sa.func.length(_letter.payload)).where(_letter.number == number)
         with self.store.reading() as connection:
             return int(connection.scalar(asked) or 0)
 
     def dead_letter_payload(self, number: int) -> tuple[str, str | None, bytes] | None:
         """Id, stream and bytes of a document that was refused."""
-        asked = sa.select(_letter.document_id, _letter.stream, _letter.payload).where(
+        asked = self._letters(_letter.document_id, _letter.stream, _letter.payload).where(
             _letter.number == number, _letter.payload.is_not(None)
         )
         with self.store.reading() as connection:
@@ -286,12 +351,12 @@ class Queries:
 
     def causes(self) -> list[Cause]:
         """The newest 10,000 dead letters by their kinds, the most frequent first."""
-        newest = sa.select(_letter.number, _letter.kind).order_by(_letter.number.desc()).limit(MANY).subquery()
+        newest = self._letters(_letter.number, _letter.kind).order_by(_letter.number.desc()).limit(MANY).subquery()
         grouped = sa.select(newest.c.kind, sa.func.count(), sa.func.max(newest.c.number)).group_by(newest.c.kind)
         with self.store.reading() as connection:
             found = connection.execute(grouped).all()
             asked = sa.select(*_LETTER).where(_letter.number.in_([last for _, _, last in found]))
-            letters = {row.number: _as_letter(row) for row in connection.execute(asked)}
+            letters = {row.number: self.scope.record(_as_letter(row)) for row in connection.execute(asked)}
         causes = [Cause(kind, count, letters[last]) for kind, count, last in found]
         return sorted(causes, key=lambda cause: -cause.count)
 
@@ -307,9 +372,9 @@ class Queries:
 
     def users_of(self, endpoint_id: str | None, limit: int | None = None) -> list[str]:
         """The subscriptions that are delivered to an endpoint."""
-        asked = sa.select(_subscription.subscription_id).where(_subscription.endpoint == endpoint_id).limit(limit)
+        asked = self._subscriptions(_subscription.subscription_id).filter_by(endpoint=self.scope.stored(endpoint_id))
         with self.store.reading() as connection:
-            return list(connection.scalars(asked))
+            return [self.scope.shown(name) for name in connection.scalars(asked.limit(limit))]
 
 
 def next_stream(connection: sa.Connection, after: str | None) -> str | None:
@@ -323,25 +388,6 @@ _LETTER = (
     *(column for column in tables.dead_letter.c if column.name != "payload"),
     _letter.payload.is_not(None).label("has_payload"),
 )
-
-
-def _as_subscription(row: Any) -> StoredSubscription:
-    namespaces = None if row.namespaces is None else json.loads(row.namespaces)
-    subscription = Subscription(
-        row.subscription_id, row.query, row.language, namespaces, row.stream, row.ignore_namespaces, row.notify_empty
-    )
-    return StoredSubscription(
-        row.number,
-        subscription,
-        row.endpoint,
-        row.area,
-        row.delay_seconds,
-        row.expect_every_seconds,
-        row.changed_at,
-        row.match_count,
-        row.last_matched_at,
-        row.silence_told_at,
-    )
 
 
 def _as_document(row: Any) -> StoredDocument:
@@ -378,4 +424,5 @@ def _as_letter(row: Any) -> StoredLetter:
         row.column,
         row.refused_at,
         bool(row.has_payload),
+        row.document,
     )

@@ -9,8 +9,9 @@ import sqlalchemy as sa
 from sardonyx.errors import SettingsError
 from sardonyx.store import Store, tables
 from sardonyx.store.db.catalog import Catalog, Component
+from sardonyx.store.scope import EVERYTHING, Scope
 
-__all__ = ["find", "has_index", "prepare"]
+__all__ = ["contains", "find", "has_index", "prepare"]
 
 _log = logging.getLogger("sardonyx")
 _known = tables.subscription.c
@@ -108,9 +109,22 @@ def _statements(script: str) -> list[str]:
     return [statement.rstrip(";") for statement in found]
 
 
-def find(connection: sa.Connection, text: str, stream: str | None, after: int, limit: int) -> list[int]:
-    """The numbers of subscriptions whose id or query contains a text, whatever its case, in their order."""
-    if connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
+def contains(text: str, scope: Scope) -> sa.ColumnElement[bool]:
+    """Whether the id or query of a subscription contains a text, whatever its case."""
+    name: sa.ColumnElement[str] = _known.subscription_id
+    if scope.tenant is not None:
+        name = sa.func.substr(name, len(scope.prefix) + 1, type_=sa.Text)
+    return (name + sa.literal_column("' '") + _known.query).icontains(text, autoescape=True)
+
+
+def find(
+    connection: sa.Connection, text: str, stream: str | None, after: int, limit: int, scope: Scope = EVERYTHING
+) -> list[int]:
+    """The numbers of subscriptions whose id or query contains a text, whatever its case, in their order.
+
+    A tenant's are scanned: through the index, the cost would depend on what other tenants have.
+    """
+    if scope.tenant is None and connection.dialect.name == "sqlite" and len(text) >= _SHORTEST:
         # The index gives the numbers in their order, so a text that is everywhere is found as fast as a rare one.
         phrase_and_place = "subscription_search MATCH :phrase AND rowid > :after"
         found = sa.select(sa.column("rowid", sa.Integer)).select_from(sa.table("subscription_search"))
@@ -120,7 +134,7 @@ def find(connection: sa.Connection, text: str, stream: str | None, after: int, l
             found = found.where(own.scalar_subquery() == stream)
         phrase = '"' + text.replace("\0", " ").replace('"', '""') + '"'
         return list(connection.scalars(found, {"phrase": phrase, "after": after}))
-    whole = _known.subscription_id + sa.literal_column("' '") + _known.query
-    asked = sa.select(_known.number).where(whole.icontains(text, autoescape=True), _known.number > after)
+    asked = sa.select(_known.number).where(contains(text, scope), _known.number > after)
+    asked = asked.where(scope.owns(_known.subscription_id))
     asked = asked if stream is None else asked.where(_known.stream == stream)
     return list(connection.scalars(asked.order_by(_known.number).limit(limit)))

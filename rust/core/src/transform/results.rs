@@ -89,6 +89,13 @@ pub struct Limits {
     pub output_bytes: u64,
 }
 
+impl Limits {
+    /// What each of so many documents gets that share these limits.
+    pub fn shared_by(self, documents: u64) -> Limits {
+        Limits { cost: self.cost / documents.max(1), output_bytes: self.output_bytes / documents.max(1) }
+    }
+}
+
 /// What is left of [`Limits`].
 struct Budgets {
     cost: Budget,

@@ -71,10 +71,12 @@ impl Index {
         stream: Option<&str>,
         arrival: Option<i64>,
         matcher: Option<Matcher>,
+        sharing: u64,
     ) -> Result<Answers, Failed> {
         let document = self.parsers.parse(payload, arrival)?;
-        let matches = matcher.map(|matcher| self.match_one(&view.filters, &document, stream, matcher)).transpose()?;
-        let mut answers = self.transform_one(&view.transformations, &document, stream)?;
+        let matches =
+            matcher.map(|matcher| self.match_one(&view.filters, &document, stream, matcher, sharing)).transpose()?;
+        let mut answers = self.transform_one(&view.transformations, &document, stream, sharing)?;
         for (segment, number) in matches.iter().flat_map(Matches::iter) {
             let ids = view.filters.segments[segment as usize].segment.ids();
             answers.ids.push((ids.get(number).to_owned(), None));
@@ -89,9 +91,10 @@ impl Index {
         snapshot: &transform::Snapshot,
         document: &Document,
         stream: Option<&str>,
+        sharing: u64,
     ) -> Result<Answers, Failed> {
         let mut workers = snapshot.workers();
-        let transformed = snapshot.transform(&mut workers, document, self.transform_limits());
+        let transformed = snapshot.transform(&mut workers, document, self.transform_limits().shared_by(sharing));
         snapshot.give_back(workers);
         let mut answers = Answers::default();
         for (part, transformed) in snapshot.segments.iter().zip(transformed) {
@@ -114,10 +117,11 @@ impl Index {
         document: &Document,
         stream: Option<&str>,
         matcher: Matcher,
+        sharing: u64,
     ) -> Result<Matches, Failed> {
         self.documents.fetch_add(1, Ordering::Relaxed);
         let mut worker = self.matchers.worker(matcher, snapshot);
-        let matches = self.matchers.match_document(&mut worker, snapshot, document, stream, 1);
+        let matches = self.matchers.match_document(&mut worker, snapshot, document, stream, sharing);
         self.matchers.give_back(worker);
         match matches.failures.first() {
             None => Ok(matches),
@@ -220,11 +224,7 @@ impl Index {
         sharing: u64,
         routing: Option<&Index>,
     ) -> Result<Vec<RecordBatch>, Failed> {
-        let all = self.transform_limits();
-        let limits = transform::results::Limits {
-            cost: all.cost / sharing.max(1),
-            output_bytes: all.output_bytes / sharing.max(1),
-        };
+        let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
         let present = present(rows);

@@ -1,0 +1,48 @@
+"""`EventStream`: an endless response, within the limits on how many may be open."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import AsyncIterator, Mapping
+
+from fastapi.responses import StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from sardonyx.service.account import Account, Host
+from sardonyx.service.problems import Problem
+from sardonyx.service.tenants.quotas import Throttle, exceeded
+
+__all__ = ["EventStream"]
+
+_MOST_STREAMS = 10_000
+_LATER = {"Retry-After": "60"}
+
+
+class EventStream(StreamingResponse):
+    """It counts as open from its first moment, whether or not its client is still there."""
+
+    def __init__(
+        self, account: Account, parts: AsyncIterator[bytes | str], kind: str, headers: Mapping[str, str] | None = None
+    ) -> None:
+        """Raises `Problem` if the service or the tenant has too many open."""
+        service, throttle, quotas = account.service, account.throttle, account.quotas
+        # Documents, the database and endpoints need files of this process, too.
+        if service.open_streams >= min(_MOST_STREAMS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2):
+            raise Problem(429, "too_many_streams", f"{service.open_streams:,} streams are open", _LATER)
+        if throttle is not None and quotas is not None and throttle.open_streams >= quotas.event_streams:
+            error = exceeded("event_streams", quotas.event_streams, "too many open event streams")
+            raise Problem(429, error.kind, error.message, _LATER)
+        super().__init__(parts, 200, {**(headers or {}), "Cache-Control": "no-store", "X-Accel-Buffering": "no"}, kind)
+        self._counters: list[Host | Throttle] = [service] if throttle is None else [service, throttle]
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Send it."""
+        self._count(1)
+        try:
+            await super().__call__(scope, receive, send)
+        finally:
+            self._count(-1)
+
+    def _count(self, change: int) -> None:
+        for each in self._counters:
+            each.open_streams += change

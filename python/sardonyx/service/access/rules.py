@@ -1,0 +1,116 @@
+"""Who may use which route. A tenant's key opens only routes that are listed here with a scope.
+
+Those routes reach stored data through `Caller` alone, which restricts every read and write to the tenant. For the
+operator's keys, `keys.needed` decides, also on routes that an application adds.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import Depends, Request
+
+from sardonyx.service.account import Account
+
+__all__ = ["ANYBODY", "OPERATOR", "RULES", "Caller"]
+
+ANYBODY = "anybody"
+"""The route needs no key."""
+OPERATOR = "operator"
+"""No tenant may use the route."""
+
+_ROUTES = {
+    ANYBODY: """
+        GET /healthz
+        GET /readyz
+        GET /sign-in
+        GET /static/{name}
+    """,
+    OPERATOR: """
+        GET /metrics
+        GET /v1/tenants
+        GET /v1/tenants/{tenant_id}
+        PUT /v1/tenants/{tenant_id}
+        DELETE /v1/tenants/{tenant_id}
+        POST /samples
+    """,
+    "publish": """
+        PUT /v1/streams/{stream}/documents/{document_id:path}
+        POST /v1/streams/{stream}/documents
+    """,
+    "read": """
+        GET /v1/openapi.json
+        GET /v1/tenant
+        GET /v1/documents
+        GET /v1/documents/{number}
+        GET /v1/documents/{number}/story
+        GET /v1/dead-letters
+        GET /v1/subscriptions
+        GET /v1/subscriptions.jsonl
+        GET /v1/subscriptions/{subscription_id:text}
+        POST /v1/explain
+        POST /v1/backtest
+        GET /v1/notifications
+        GET /v1/events
+        GET /v1/feed.atom
+        GET /v1/endpoints
+        GET /v1/endpoints/{endpoint_id}
+        GET /v1/endpoints/{endpoint_id}/attempts
+        GET /
+        GET /live
+        GET /live/events
+        GET /documents/{number}
+        GET /documents/{number}/payload
+        GET /streams/{stream}/documents/{document_id:path}
+        GET /try
+        GET /subscriptions
+        GET /subscriptions/{subscription_id:text}
+        GET /endpoints
+        GET /endpoints/{endpoint_id}
+        GET /dead-letters
+        GET /dead-letters/{number}
+        GET /dead-letters/{number}/payload
+        GET /favicon.ico
+        GET /{path:path}
+    """,
+    "subscribe": """
+        PUT /v1/subscriptions/{subscription_id:text}
+        DELETE /v1/subscriptions/{subscription_id:text}
+        POST /v1/subscriptions
+        POST /v1/feeds
+        POST /v1/dead-letters/{number}
+        PUT /v1/endpoints/{endpoint_id}
+        DELETE /v1/endpoints/{endpoint_id}
+        POST /v1/endpoints/{endpoint_id}/test
+        POST /v1/endpoints/{endpoint_id}/pause
+        POST /v1/endpoints/{endpoint_id}/resume
+        POST /try
+        POST /feed-address/{subscription_id:text}
+        POST /remove-subscription/{subscription_id:text}
+        POST /endpoints
+        POST /endpoints/{endpoint_id}/change
+        POST /endpoints/{endpoint_id}/test
+        POST /endpoints/{endpoint_id}/resume
+        POST /endpoints/{endpoint_id}/remove
+        POST /dead-letters
+        POST /dead-letters/{number}
+    """,
+    "admin": """
+        GET /v1/keys
+        POST /v1/keys
+        DELETE /v1/keys/{number}
+        POST /another-browser
+    """,
+}
+
+RULES = {line.strip(): rule for rule, lines in _ROUTES.items() for line in lines.strip().splitlines()}
+"""By method and path template: `ANYBODY`, `OPERATOR`, or the scope that a tenant's key needs."""
+
+
+async def _caller(request: Request) -> Account:
+    account: Account = request.state.account
+    return account
+
+
+Caller = Annotated[Account, Depends(_caller)]
+"""A route's parameter for the account of the request's key."""

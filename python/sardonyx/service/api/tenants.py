@@ -1,0 +1,105 @@
+"""Tenants over HTTP."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from itertools import islice
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Path, Query, Response
+from fastapi.concurrency import run_in_threadpool
+from pydantic import Field
+
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.account import Account
+from sardonyx.service.api.models import Model
+from sardonyx.service.problems import Problem, documented
+from sardonyx.service.service import Service
+from sardonyx.service.tenants import management
+from sardonyx.store.scope import Tenant
+
+__all__ = ["router"]
+
+Name = Annotated[str, Path(pattern=f"^{management.NAME}$", description="The name of the tenant.")]
+
+
+class TenantFields(Model):
+    """A tenant: a customer with its own keys, subscriptions and endpoints."""
+
+    streams: list[str] = Field(default=[], description="The streams that it may read and subscribe to.")
+    publish_streams: list[str] = Field(default=[], description="The streams that it may publish to.")
+    quotas: dict[str, Any] = Field(default={}, description="Those that differ from the setting `quotas`.")
+
+
+class TenantState(TenantFields):
+    """A tenant as it is stored."""
+
+    tenant_id: str = Field(description="Its name.")
+    changed_at: datetime = Field(description="When it was created or last changed.")
+    effective_quotas: dict[str, Any] = Field(description="All quotas that apply to it.")
+    usage: dict[str, int] = Field(description="What it uses of those that are counts or sizes.")
+
+
+def state_of(account: Account) -> TenantState:
+    """A tenant's settings and usage."""
+    tenant, quotas, throttle = account.scope.tenant, account.quotas, account.throttle
+    if tenant is None or quotas is None or throttle is None:
+        raise Problem(404, "unknown_tenant", "the key is the operator's, and belongs to no tenant")
+    usage = {
+        "subscriptions": account.subscription_count(),
+        "endpoints": account.endpoint_count(),
+        "keys": sum(key.is_counted for key in account.api_keys()),
+        "event_streams": throttle.open_streams,
+        "join_state_bytes": account.service.tenant_joins.state_bytes(account.scope.prefix),
+    }
+    fields = {name: getattr(tenant, name) for name in Tenant.__dataclass_fields__}
+    return TenantState(**fields, effective_quotas=quotas.model_dump(), usage=usage)
+
+
+def router(service: Service) -> APIRouter:
+    """The routes of tenants."""
+    routes = APIRouter(prefix="/v1", tags=["tenants"])
+
+    def unknown(tenant_id: str) -> Problem:
+        return Problem(404, "unknown_tenant", f"there is no tenant {tenant_id!r}")
+
+    @routes.get("/tenant", response_model=TenantState, responses=documented(404))
+    def own(account: Caller) -> Any:
+        """The tenant of the API key, with its streams, quotas and usage."""
+        return state_of(account)
+
+    @routes.get("/tenants", response_model=list[TenantState], responses=documented())
+    def read_all(
+        after: Annotated[str, Query(description="The last name of the previous page.")] = "",
+        limit: Annotated[int, Query(ge=1, le=1000)] = 50,
+    ) -> Any:
+        """Tenants by name."""
+        names = islice((name for name in service.tenants if name > after), limit)
+        return [state_of(account) for account in map(service.account, names) if account is not None]
+
+    @routes.get("/tenants/{tenant_id}", response_model=TenantState, responses=documented(404))
+    def read(tenant_id: Name) -> Any:
+        """A tenant."""
+        if (account := service.account(tenant_id)) is None:
+            raise unknown(tenant_id)
+        return state_of(account)
+
+    @routes.put(
+        "/tenants/{tenant_id}",
+        response_model=TenantState,
+        responses={**documented(), 201: {"model": TenantState, "description": "It is new"}},
+    )
+    async def put(tenant_id: Name, fields: TenantFields, response: Response) -> Any:
+        """Create a tenant, or replace its streams and quotas. Subscriptions to a stream that it loses are suspended."""
+        response.status_code = 201 if service.tenants.get(tenant_id) is None else 200
+        streams, published = (tuple(dict.fromkeys(each)) for each in (fields.streams, fields.publish_streams))
+        account = await management.put(service, Tenant(tenant_id, streams, published, fields.quotas))
+        return await run_in_threadpool(state_of, account)
+
+    @routes.delete("/tenants/{tenant_id}", status_code=204, response_class=Response, responses=documented(404))
+    async def remove(tenant_id: Name) -> None:
+        """Remove a tenant with its keys, subscriptions, endpoints, notifications and dead letters."""
+        if not await management.remove(service, tenant_id):
+            raise unknown(tenant_id)
+
+    return routes

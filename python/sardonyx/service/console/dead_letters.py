@@ -1,0 +1,130 @@
+"""Pages of dead letters, which can be retried there."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Annotated
+
+from fastapi import APIRouter, Form, HTTPException, Request
+from fastapi.responses import RedirectResponse, Response
+
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.access.rules import Caller
+from sardonyx.service.access.stored import download, turn_by_number
+from sardonyx.service.account import Account
+from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
+from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.store.records import Published
+
+__all__ = ["router"]
+
+_ROWS = 50
+_AT_ONCE = 1000
+"""Dead letters that one click publishes again."""
+_EDITABLE = 200_000
+"""Characters of a document that can be corrected in the browser."""
+
+Text = Annotated[str, Form()]
+
+
+def router(pages: Pages) -> APIRouter:
+    """The routes of dead letters."""
+    routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
+
+    @routes.get("/dead-letters")
+    def every(
+        account: Caller, request: Request, kind: str = "", before: int | None = None, published: int | None = None
+    ) -> Response:
+        found = account.dead_letters(kind=kind or None, before=before, limit=_ROWS + 1)
+        return pages(
+            request,
+            "dead-letters.html",
+            causes=account.causes(),
+            letters=found[:_ROWS],
+            has_more=len(found) > _ROWS,
+            kind=kind,
+            published=published,
+        )
+
+    @routes.post("/dead-letters")
+    async def all_of_a_kind(account: Caller, kind: Text, do: Text) -> Response:
+        """Publish the documents of one kind again, or discard the letters; the newest thousand."""
+        published = 0
+        letters = await asyncio.to_thread(account.dead_letters, kind=kind, limit=_AT_ONCE)
+        for letter in letters:
+            if do == "discard":
+                await asyncio.to_thread(account.discard, letter.number)
+            elif letter.has_payload:
+                answer = await account.replay(letter.number)
+                published += answer is not None and answer.refused is None
+        return RedirectResponse(place("dead-letters", published=None if do == "discard" else published), 303)
+
+    def one(
+        account: Account, request: Request, number: int, refused: DeadLetter | None = None, corrected: str = ""
+    ) -> Response:
+        letter = account.dead_letter(number)
+        if letter is None:
+            raise HTTPException(404, f"there is no dead letter {number}; it may have been published again")
+        known = account.dead_letter_payload(number)
+        text = "" if known is None else as_text(known[2])
+        shown, left_out = lines(text, _fault(text, letter.line, letter.column))
+        return pages(
+            request,
+            "dead-letter.html",
+            status=200 if refused is None else 422,
+            letter=letter,
+            lines=shown,
+            left_out=left_out,
+            text=corrected or (text if len(text) <= _EDITABLE else ""),
+            refused=refused,
+        )
+
+    @routes.get("/dead-letters/{number}", dependencies=turn_by_number(Account.dead_letter_size))
+    def look(account: Caller, request: Request, number: int) -> Response:
+        return one(account, request, number)
+
+    @routes.get("/dead-letters/{number}/payload", dependencies=turn_by_number(Account.dead_letter_size))
+    def payload(account: Caller, number: int) -> Response:
+        known = account.dead_letter_payload(number)
+        if known is None:
+            raise HTTPException(404, f"the dead letter {number} holds no document")
+        headers = {**HEADERS, "Content-Disposition": f'attachment; filename="dead-letter-{number}.xml"'}
+        return download(known[2], "application/octet-stream", headers, account.settings.data)
+
+    async def correct(account: Account, number: int, text: str) -> Published | None:
+        """Publish another text instead of the document of a dead letter; only one of both letters stays."""
+        known = await asyncio.to_thread(account.dead_letter_payload, number)
+        if known is None:
+            return None
+        answer = await account.publish(Document(known[0], text, known[1]))
+        gone = number if answer.refused is None else answer.dead_letter
+        if gone is not None and (answer.refused is None or gone != number):
+            await asyncio.to_thread(account.discard, gone)
+        return answer
+
+    @routes.post("/dead-letters/{number}", dependencies=turn_by_number(Account.dead_letter_size))
+    async def again(account: Caller, request: Request, number: int, do: Text, text: Text = "") -> Response:
+        if do == "discard":
+            await asyncio.to_thread(account.discard, number)
+            return RedirectResponse("/dead-letters", 303)
+        text = text.replace("\r\n", "\n") if do == "correct" else ""
+        answer = await (correct(account, number, text) if text else account.replay(number))
+        if answer is None:
+            raise HTTPException(404, f"the dead letter {number} holds no document")
+        if answer.refused is not None:
+            return await asyncio.to_thread(one, account, request, number, answer.refused, text)
+        return RedirectResponse(place("documents", answer.number), 303)
+
+    return routes
+
+
+def _fault(text: str, line: int | None, column: int | None) -> list[Mark]:
+    """The place of a fault.
+
+    >>> _fault("<a>\\n<b></a>", 2, 4)
+    [Mark(start=7, end=8, kind='failed')]
+    """
+    if line is None or not text:
+        return []
+    start = sum(len(each) + 1 for each in text.split("\n")[: line - 1]) + (column or 1) - 1
+    return [Mark(start, start + 1, "failed")]

@@ -1,0 +1,93 @@
+"""`Notices`: what the service tells its users, as documents in the stream `notices` of whoever is concerned."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from datetime import datetime
+from xml.sax.saxutils import escape, quoteattr
+
+from sardonyx.model import Document, notification_id
+from sardonyx.service.clock import Clock
+from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.store import Store, suspension
+from sardonyx.store.maintenance.counting import Silence
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.scope import NOTICES
+from sardonyx.store.suspension import Suspension
+
+__all__ = ["Notices"]
+
+_log = logging.getLogger("sardonyx")
+
+Publish = Callable[[Sequence[Document], Mapping[str, Sequence[str]]], Awaitable[object]]
+
+
+class Notices:
+    """Takes stored ids. Saying the same again does nothing. For the event loop."""
+
+    def __init__(self, store: Store, tenants: Tenants, clock: Clock, publish: Publish) -> None:
+        self._store, self._tenants, self._clock, self._publish = store, tenants, clock, publish
+        self.has_suspensions = True
+        """Whether a suspension may be unreported; any thread may set it."""
+
+    async def about_endpoint(self, kind: str, endpoint_id: str, since: datetime, answer: str) -> None:
+        """Report that an endpoint fails or is paused."""
+        owner = self._tenants.owner_of(endpoint_id)
+        name = owner.scope.shown(endpoint_id)
+        text = f"The endpoint {name} has not taken its notifications since {since:%Y-%m-%d %H:%M} UTC: {answer}"
+        await self._say(owner, {"kind": kind, "endpoint": name}, since, text, [])
+
+    async def about_silence(self, silence: Silence) -> None:
+        """Tell a subscription that nothing matches it any more."""
+        owner = self._tenants.owner_of(silence.subscription_id)
+        name, since = owner.scope.shown(silence.subscription_id), silence.since
+        text = f"No document has matched the subscription {name} since {since:%Y-%m-%d %H:%M} UTC."
+        await self._say(
+            owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
+        )
+
+    async def report_suspensions(self) -> None:
+        """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint."""
+        if not self.has_suspensions:
+            return
+        self.has_suspensions = False
+        try:
+            groups: dict[tuple[Owner, datetime, str], list[Suspension]] = {}
+            for each in await asyncio.to_thread(suspension.untold, self._store):
+                owner = self._tenants.owner_of(each.subscription_id)
+                groups.setdefault((owner, each.since, each.reason), []).append(each)
+            for (owner, _, _), group in groups.items():
+                await self._report(owner, group)
+        except BaseException:
+            self.has_suspensions = True
+            raise
+
+    async def _report(self, owner: Owner, group: Sequence[Suspension]) -> None:
+        first = group[0]
+        name = owner.scope.shown(first.subscription_id)
+        others = f", and so are {len(group) - 1:,} more" if len(group) > 1 else ""
+        text = f"The subscription {name} is suspended{others}: {first.reason}. Register it again to resume it."
+        _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
+        told = {each.endpoint: each.subscription_id for each in reversed(group)}
+        about = {"kind": "subscription-suspended", "subscription": name}
+        await self._say(owner, about, first.since, text, list(told.values()))
+        names = [each.subscription_id for each in group]
+        await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
+
+    async def _say(
+        self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str]
+    ) -> None:
+        """`subscription_ids` get the notice whatever they ask for."""
+        attributes = {**about, "since": since.isoformat()}
+        given = " ".join(f"{name}={quoteattr(_printable(value))}" for name, value in attributes.items())
+        payload = f"<notice {given}>{escape(_printable(text))}</notice>".encode("utf-8", "replace")
+        name = notification_id(owner.scope.stored(about["kind"]), "\n".join(attributes.values()))
+        if await asyncio.to_thread(Queries(self._store, scope=owner.scope).document_number, NOTICES, name) is None:
+            await self._publish([Document(name, payload, owner.scope.stored_stream(NOTICES))], {name: subscription_ids})
+
+
+def _printable(text: str) -> str:
+    """Text that XML can hold."""
+    return "".join(character if character.isprintable() else " " for character in text)

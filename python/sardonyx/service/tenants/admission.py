@@ -1,0 +1,141 @@
+"""What a tenant may register. It is checked under the store's lock, whoever registers, one by one or in bulk."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx.broker import Broker
+from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, from_core
+from sardonyx.model import Subscription
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.tenants.quotas import exceeded
+from sardonyx.store.scope import NOTICES, Scope, prefix_in
+from sardonyx.store.tenants import Holdings
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.tabular import FIELDS
+
+__all__ = ["Extent", "extent_of", "refusals", "stream_refusal"]
+
+_UNNAMED = "\0"
+"""Stands for the stream of a block that names none."""
+_Refusals = Iterator[tuple[int, SardonyxError]]
+
+
+class Extent(NamedTuple):
+    """What a join reads, keeps and publishes."""
+
+    reads: Sequence[str]
+    window_seconds: float
+    publishes: str | None
+
+
+def extent_of(broker: Broker, subscription_id: str) -> Extent | None:
+    """The extent of one of a broker's joins; None for any other id."""
+    found = broker.index.join_extent(subscription_id)
+    if found is None:
+        return None
+    reads, window_us = found
+    window = float("inf") if window_us is None else window_us / 1e6
+    return Extent(reads, window, broker.index.published_stream(subscription_id))
+
+
+def stream_refusal(scope: Scope, stream: str | None) -> InvalidFieldError:
+    """The error for a stream that a tenant does not have, whether or not it exists."""
+    assert scope.tenant is not None
+    own = ", ".join(map(repr, (*scope.tenant.streams, NOTICES)))
+    cause = "a stream must be named" if stream in (None, _UNNAMED) else f"you have no stream {stream!r}"
+    return InvalidFieldError(f"{cause}; yours are {own}, and those that your joins PUBLISH")
+
+
+def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table: pa.Table) -> _Refusals:
+    """The rows that may not be registered, which have their stored ids. Raises `SettingsError` for a removed caller."""
+    is_prefixed = pc.or_kleene(*(pc.starts_with(table[name], "@") for name in ("subscription_id", "endpoint")))
+    numbers = pc.indices_nonzero(is_prefixed.combine_chunks())
+    by_prefix: dict[str, dict[int, dict[str, Any]]] = {}
+    rows = table.select([*FIELDS, "endpoint", "delay_seconds"]).take(numbers).to_pylist()
+    for number, row in zip(numbers.to_pylist(), rows, strict=True):
+        by_prefix.setdefault(prefix_in(row["subscription_id"]), {})[number] = row
+    names = [prefix[1:-1] for prefix in by_prefix if prefix]
+    scopes = {scope.prefix: scope for scope in map(Scope, holdings.tenants(names) if names else ())}
+    if by_prefix and caller.tenant is not None and caller.prefix not in scopes:
+        raise SettingsError("the tenant has been removed")
+    for prefix, own in by_prefix.items():
+        for number, row in list(own.items()):
+            if row["endpoint"] and prefix_in(row["endpoint"]) != (prefix if prefix in scopes else ""):
+                del own[number]
+                yield number, InvalidFieldError("a subscription and its endpoint must belong to the same tenant")
+        if prefix in scopes:
+            yield from _Admission(settings, scopes[prefix], holdings).refusals(own)
+
+
+class _Admission:
+    """The checks for the rows of one tenant."""
+
+    def __init__(self, settings: ServiceSettings, scope: Scope, holdings: Holdings) -> None:
+        assert scope.tenant is not None
+        self._scope, self._shared, self._holdings = scope, scope.tenant.streams, holdings
+        self._quotas, self._settings = settings.quotas_of(scope.tenant), settings.broker
+
+    def refusals(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
+        errors = dict(self._over_quota(rows))
+        rows = {number: row for number, row in rows.items() if number not in errors}
+        plain = (*self._shared, self._scope.prefix + NOTICES)
+        isolated = {at: row for at, row in rows.items() if row["language"] == "xscl" or row["stream"] not in plain}
+        if isolated:
+            errors |= self._check_isolated(isolated, {row["subscription_id"] for row in rows.values()})
+        yield from errors.items()
+
+    def _over_quota(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
+        limit = self._quotas.subscriptions
+        room = limit - self._holdings.subscriptions(self._scope.prefix)
+        if len(rows) > room:
+            known = self._holdings.existing([row["subscription_id"] for row in rows.values()])
+            new = [number for number, row in rows.items() if row["subscription_id"] not in known]
+            for number in new[max(room, 0) :]:
+                yield number, exceeded("subscriptions", limit, "too many subscriptions")
+
+    def _check_isolated(self, rows: dict[int, dict[str, Any]], replaced: set[str]) -> dict[int, SardonyxError]:
+        """Joins, and readers of streams that only a join can feed."""
+        judge, errors = Broker(self._settings), {}
+        stored = [each.subscription for each in self._holdings.isolated(self._scope.prefix)]
+        kept = [each for each in stored if each.language == "xscl" and each.subscription_id not in replaced]
+        judge.register_many([self._shown(each) for each in kept])
+        joins = {number: row for number, row in rows.items() if row["language"] == "xscl"}
+        for number, row in joins.items():
+            fields = {name: row[name] for name in FIELDS} | {"stream": self._scope.shown(row["stream"] or _UNNAMED)}
+            for _, _, refused in judge.index.register(pa.Table.from_pylist([fields], tabular.SCHEMA)):
+                errors[number] = from_core(refused["kind"], refused)
+        extents = {name: extent for name in judge if (extent := extent_of(judge, name))}
+        derived = {each.publishes for each in extents.values()} - {None, NOTICES}
+        for number, row in rows.items():
+            if number not in errors and (error := self._refusal(row, extents.get(row["subscription_id"]), derived)):
+                errors[number] = error
+        return errors
+
+    def _shown(self, join: Subscription) -> Subscription:
+        return replace(join, stream=self._scope.shown(join.stream or _UNNAMED))
+
+    def _refusal(self, row: dict[str, Any], join: Extent | None, derived: set[str | None]) -> SardonyxError | None:
+        stream = row["stream"] and self._scope.shown(row["stream"])
+        if stream is not None and row["stream"] != self._scope.stored_stream(stream):
+            return stream_refusal(self._scope, stream)
+        for each in [stream] if join is None else join.reads:
+            if each == NOTICES:
+                return InvalidFieldError(f"a tenant's join cannot read the stream {NOTICES!r}")
+            if each not in self._shared and each not in derived:
+                return stream_refusal(self._scope, each)
+        if join is None:
+            has_delay = row["delay_seconds"] is not None
+            return InvalidFieldError("a subscription to a derived stream cannot have a delay") if has_delay else None
+        if join.publishes in self._shared:
+            return InvalidFieldError(f"PUBLISH {join.publishes} names a shared stream; choose a name of your own")
+        longest = self._quotas.join_window_seconds
+        if longest is not None and join.window_seconds > longest:
+            window = "INF" if join.window_seconds == float("inf") else f"{join.window_seconds:,.0f} s"
+            return exceeded("join_window_seconds", longest, f"the window {window} is too long")
+        return None

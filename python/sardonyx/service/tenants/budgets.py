@@ -1,0 +1,169 @@
+"""A budget for each tenant, in one shared index.
+
+All subscriptions are matched together first, on a fraction of the budget. That decides nearly every document, at no
+extra cost. What stays undecided is matched again in ever smaller groups of owners: whoever was only crowded out gets
+an answer, and whoever fails alone, on a budget of its own, is the cause.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from sardonyx.broker import Broker
+from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.model import DeadLetter, Document, Notification, Subscription
+from sardonyx.service.tenants.quotas import within
+from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.settings import BrokerSettings
+from sardonyx.store.matching import BrokerMatcher, Matches
+
+__all__ = ["FairMatcher", "match_alone"]
+
+_PASSES = 48
+"""Further passes over one document; what they leave undecided can be retried."""
+_SMALLEST_CHUNK, _LARGEST_CHUNK = 8, 256
+"""Documents that are matched before anybody can be suspended; it grows while nothing changes."""
+_CALM_DOCUMENTS = 1000
+"""After so many that needed one pass, a first pass that was given more gets less again."""
+_CHARGED = 3
+"""The cause also pays for the shared passes, each of which cost about as much as its own."""
+
+_Owners = list[tuple[Owner, list[Subscription]]]
+
+
+def match_alone(settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document) -> Matches:
+    """Match a document with a few subscriptions, on a budget of their own."""
+    broker = Broker(settings)
+    broker.register_many(subscriptions)
+    return Matches.of_batch(broker, [document])
+
+
+class FairMatcher:
+    """A `Matcher` for one thread. Without tenants it is a `BrokerMatcher`.
+
+    `stored_id` turns the broker's ids into those of the store. `before_work` is called with `due` if that is not
+    empty and more is to be matched; it must remove those subscriptions from the broker, or raise.
+    """
+
+    def __init__(
+        self,
+        broker: Broker,
+        tenants: Tenants,
+        before_work: Callable[[dict[str, str]], None],
+        stored_id: Callable[[str], str] = str,
+    ) -> None:
+        self._broker, self._tenants, self._before_work, self._stored_id = broker, tenants, before_work, stored_id
+        self._match = BrokerMatcher(broker)
+        self._settings = tenants.settings
+        self._most_shares = max(1, self._settings.broker.limits.cost_limit // self._settings.quotas.cost_limit)
+        self._shares, self._calm = self._most_shares, 0
+        self._chunk, self._generation = _SMALLEST_CHUNK, -1
+        self.due: dict[str, str] = {}
+        """The subscriptions to suspend, by the broker's id, with the reason. The caller empties it."""
+
+    def __call__(self, documents: Sequence[Document]) -> Matches:
+        """Match documents with distinct ids."""
+        if not self._tenants:
+            return self._match(documents)
+        if self._generation != self._broker.generation:
+            self._chunk, self._generation = _SMALLEST_CHUNK, self._broker.generation
+        found, start = Matches(), 0
+        while chunk := documents[start : start + self._chunk]:
+            start += len(chunk)
+            self.pause()
+            matches = self._match(chunk, self._shares)
+            if any(letter.kind == "cost_limit" for letter in matches.letters):
+                self._chunk, self._calm = _SMALLEST_CHUNK, 0
+                self._settle(matches, chunk)
+            else:
+                self._chunk, self._calm = min(2 * self._chunk, _LARGEST_CHUNK), self._calm + len(chunk)
+                if self._calm >= _CALM_DOCUMENTS:
+                    self._shares, self._calm = min(2 * self._shares, self._most_shares), 0
+            found.extend(matches)
+        return found
+
+    def pause(self) -> None:
+        """Call `before_work` if a suspension is due."""
+        if self.due:
+            self._before_work(self.due)
+
+    def _settle(self, matches: Matches, chunk: Sequence[Document]) -> None:
+        """Replace the letters of the first pass by what their owners' budgets decide."""
+        documents = {each.document_id: each for each in (*matches.derived, *chunk)}
+        undecided: dict[str, list[DeadLetter]] = {}
+        letters: list[DeadLetter] = []
+        for letter in matches.letters:
+            is_open = letter.kind == "cost_limit" and letter.subscription_id and letter.document_id in documents
+            (undecided.setdefault(str(letter.document_id), []) if is_open else letters).append(letter)
+        notifications, was_only_crowded = list(matches.notifications), bool(undecided)
+        for name, own in undecided.items():
+            self.pause()
+            results, left = self._decide(documents[name], own)
+            letters += left
+            was_only_crowded = was_only_crowded and not any(each.kind == "cost_limit" for each in left)
+            if name in matches.ids:
+                matches.ids[name] = [*matches.ids[name], *results]
+                matches.results[name] |= {who: text for who, text in results.items() if text is not None}
+            else:
+                ids, stream = self._broker.notification_ids, documents[name].stream
+                notifications += [Notification(name, who, ids.make(name, who, stream), results[who]) for who in results]
+        matches.letters, matches.notifications = letters, notifications
+        if was_only_crowded:
+            self._shares = max(1, self._shares // 2)
+
+    def _decide(self, document: Document, letters: list[DeadLetter]) -> tuple[dict[str, str | None], list[DeadLetter]]:
+        """The subscriptions that match after all, with their results, and the letters that remain."""
+        subscriptions, left = [], {str(each.subscription_id): each for each in letters}
+        for name in list(left):
+            try:
+                subscription = self._broker[name]
+            except UnknownSubscriptionError:
+                del left[name]
+            else:
+                if subscription.language != "xscl":  # the operator's, which had their whole budget
+                    subscriptions.append(subscription)
+        results: dict[str, str | None] = {}
+        groups = [self._by_owner(subscriptions)] if subscriptions else []
+        for _ in range(_PASSES):
+            if not groups:
+                break
+            owners = groups.pop()
+            tried = [each for _, own in owners for each in own]
+            found = self._pass(owners, tried, document)
+            results |= {who: found.results[document.document_id].get(who) for who in found.ids[document.document_id]}
+            for each in tried:
+                del left[each.subscription_id]
+            left |= {str(each.subscription_id): each for each in found.letters}
+            failed = {each.subscription_id for each in found.letters if each.kind == "cost_limit"}
+            rest = self._by_owner([each for each in tried if each.subscription_id in failed])
+            if len(owners) > 1:
+                groups += filter(None, (rest[len(rest) // 2 :], rest[: len(rest) // 2]))
+            elif rest and (quotas := rest[0][0].quotas) is not None:
+                ids = {self._stored_id(each.subscription_id): each.subscription_id for each in rest[0][1]}
+                key = (document.stream, hash(document.payload), document.document_id)
+                due = self._tenants.strikes.add(ids, key, "cost_limit", quotas.cost_limit)
+                self.due |= {ids[name]: reason for name, reason in due.items()}
+                for name in ids.values():
+                    cause = f"your subscriptions together exceed quotas.cost_limit; {left[name].message}"
+                    left[name] = replace(left[name], message=cause)
+        return results, list(left.values())
+
+    def _pass(self, owners: _Owners, subscriptions: list[Subscription], document: Document) -> Matches:
+        if len(owners) > 1:
+            settings = within(self._settings.broker, self._settings.quotas, len(document.payload or b""))
+            return match_alone(settings, subscriptions, document)
+        ((owner, _),), started = owners, time.thread_time()
+        found = match_alone(owner.budget(len(document.payload or b"")), subscriptions, document)
+        if owner.throttle is not None and found.letters:
+            owner.throttle.charge(_CHARGED * (time.thread_time() - started))
+        return found
+
+    def _by_owner(self, subscriptions: Sequence[Subscription]) -> _Owners:
+        """Those with the fewest first: they are the likeliest to have been crowded out."""
+        found: dict[str, tuple[Owner, list[Subscription]]] = {}
+        for each in subscriptions:
+            owner = self._tenants.owner_of(self._stored_id(each.subscription_id))
+            found.setdefault(owner.scope.prefix, (owner, []))[1].append(each)
+        return sorted(found.values(), key=lambda each: (len(each[1]), each[0].scope.prefix))

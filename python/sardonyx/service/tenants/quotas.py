@@ -1,0 +1,140 @@
+"""The quotas of a tenant, and the token buckets of those that are rates."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from pydantic import Field
+
+from sardonyx.errors import QuotaError
+from sardonyx.service.clock import Clock
+from sardonyx.settings import BrokerSettings, Settings
+
+__all__ = ["Quotas", "Throttle", "ThrottledError", "exceeded", "within"]
+
+_MIB = 2**20
+_BURST_SECONDS = 10
+_CONCURRENT_REQUESTS = 4
+"""A tenant's further requests wait, so that it cannot occupy the thread pool."""
+_thread = threading.local()
+
+
+class Quotas(Settings, frozen=True):
+    """What one tenant may use. The operator's own keys and subscriptions have no quotas."""
+
+    subscriptions: int = Field(default=10_000, ge=0, le=10**9, description="Subscriptions, suspended ones included.")
+    endpoints: int = Field(default=100, ge=0, le=10**9, description="Endpoints.")
+    keys: int = Field(default=100, ge=0, le=10**9, description="API keys, without browser sessions and feed keys.")
+    event_streams: int = Field(default=100, ge=0, le=10**9, description="Event streams that are open at once.")
+    requests_per_second: float = Field(
+        default=50, ge=0.001, le=10**9, description="Requests of all its keys; a burst may use ten seconds' worth."
+    )
+    cpu_seconds_per_minute: float = Field(
+        default=15,
+        ge=0.001,
+        le=10**9,
+        description="CPU time of its registrations, backtests, explanations, retries and over-budget subscriptions.",
+    )
+    cost_limit: int = Field(
+        default=10_000_000,
+        ge=1000,
+        le=10**12,
+        description="`broker.limits.cost_limit` for its subscriptions together. For filters and transformations it "
+        "applies per MiB of a larger document.",
+    )
+    join_window_seconds: float | None = Field(
+        default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
+    )
+    join_state_bytes: int = Field(default=64 * _MIB, ge=1024, le=2**50, description="The state of all its joins.")
+
+
+class ThrottledError(QuotaError):
+    """A rate is used up; `retry_after` is the wait in seconds."""
+
+    retry_after = 1
+
+
+def exceeded(name: str, limit: float | None, what: str) -> QuotaError:
+    """The error for a quota that is a count or a size."""
+    return QuotaError(f"{what}: quotas.{name} allows {limit:,.0f}")
+
+
+def within(settings: BrokerSettings, quotas: Quotas, document_bytes: int = 0) -> BrokerSettings:
+    """Broker settings with a tenant's budgets, for a document of some size."""
+    most = max(quotas.cost_limit, settings.limits.cost_limit)
+    cost = min(quotas.cost_limit * max(1, math.ceil(document_bytes / _MIB)), most)
+    memory = min(settings.joins.memory_bytes, quotas.join_state_bytes // 16)
+    return settings.model_copy(
+        update={
+            "limits": settings.limits.model_copy(update={"cost_limit": cost}),
+            "joins": settings.joins.model_copy(update={"state_bytes": quotas.join_state_bytes, "memory_bytes": memory}),
+        }
+    )
+
+
+class _Bucket:
+    def __init__(self, clock: Clock, per_second: float, capacity: float) -> None:
+        self._clock, self._rate, self._capacity = clock, per_second, capacity
+        self._tokens, self._at = capacity, clock.now()
+        self._changing = threading.Lock()
+
+    def take(self, tokens: float, *, may_owe: bool = False) -> float:
+        """Take tokens and return 0, or else the seconds until there are enough."""
+        with self._changing:
+            now = self._clock.now()
+            refill = max((now - self._at).total_seconds(), 0) * self._rate
+            self._tokens, self._at = min(self._tokens + refill, self._capacity), now
+            if self._tokens < tokens and not may_owe:
+                return (tokens - self._tokens) / self._rate
+            self._tokens -= tokens
+            return 0
+
+
+class Throttle:
+    """The rates of one tenant. Thread-safe, except for `turns` and `open_streams`, which belong to the event loop."""
+
+    def __init__(self, quotas: Quotas, clock: Clock) -> None:
+        self._clock = clock
+        self.turns = asyncio.Semaphore(_CONCURRENT_REQUESTS)
+        self.open_streams = 0
+        self.configure(quotas)
+
+    def configure(self, quotas: Quotas) -> None:
+        """Apply quotas, with full buckets."""
+        self._quotas, rate, cpu = quotas, quotas.requests_per_second, quotas.cpu_seconds_per_minute
+        self._requests = _Bucket(self._clock, rate, max(rate * _BURST_SECONDS, 1))
+        self._cpu = _Bucket(self._clock, cpu / 60, cpu)
+
+    def admit(self) -> None:
+        """Count a request. Raises `ThrottledError`."""
+        self._refuse(self._requests.take(1), "requests_per_second", "too many requests")
+
+    def charge(self, cpu_seconds: float) -> None:
+        """Count CPU time that was spent for the tenant."""
+        self._cpu.take(cpu_seconds, may_owe=True)
+
+    @contextmanager
+    def metered(self) -> Iterator[None]:
+        """Charge this thread's CPU time in the block. Raises `ThrottledError` while earlier work is unpaid."""
+        if getattr(_thread, "is_metered", False):
+            yield
+            return
+        self._refuse(self._cpu.take(0), "cpu_seconds_per_minute", "your queries took too much CPU time")
+        started, _thread.is_metered = time.thread_time(), True
+        try:
+            yield
+        finally:
+            _thread.is_metered = False
+            self.charge(time.thread_time() - started)
+
+    def _refuse(self, seconds: float, name: str, what: str) -> None:
+        if seconds:
+            wait = math.ceil(seconds)
+            error = ThrottledError(f"{what}: quotas.{name} allows {getattr(self._quotas, name):g}; retry in {wait} s")
+            error.retry_after = wait
+            raise error
