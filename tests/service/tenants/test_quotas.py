@@ -1,0 +1,170 @@
+"""Quotas, and who pays for a cost."""
+
+from datetime import timedelta
+
+import pytest
+
+from tests.service.clock import SimulatedClock
+from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
+
+SMALL = {"broker": {"limits": {"cost_limit": 2_000_000}}, "quotas": {"cost_limit": 200_000}}
+DUPLICATE = "/order/item[sku = preceding-sibling::item/sku]"
+MIDDLING = "/order/item[count(preceding-sibling::item[sku != 'x{}']) = 999]"
+ORDER = order(60)
+
+
+def test_counts_and_windows_name_their_quota(site):
+    operator = site.start(quotas={"subscriptions": 3})
+    a = site.tenant("a", endpoints=1, keys=2)
+    assert "quotas.join_window_seconds allows 604,800" in a.cannot_subscribe(
+        JOIN.replace("1 h", "INF"), language="xscl"
+    )
+    assert "691,200 s is too long" in a.cannot_subscribe(JOIN.replace("1 h", "8 d"), language="xscl")
+    a.subscribe("0", "/a")
+    report = a.load([{"id": str(n), "query": "/b"} for n in range(5)])
+    assert [(each["subscription_id"], each["kind"]) for each in report["refused"]] == [("3", "quota"), ("4", "quota")]
+    assert "quotas.subscriptions allows 3" in a.cannot_subscribe("/c")
+    a.subscribe("0", "/c")
+    for _ in range(2):
+        a.ok("PUT", "/v1/endpoints/1", {"url": "http://127.0.0.1:9/"})
+    assert "quotas.endpoints allows 1" in a.refused(422, "PUT", "/v1/endpoints/2", {"url": "http://127.0.0.1:9/"})
+    a.ok("POST", "/v1/keys", {"name": "second", "scopes": ["read"]})
+    assert "quotas.keys allows 2" in a.refused(422, "POST", "/v1/keys", {"name": "third", "scopes": ["read"]})
+    usage = {"subscriptions": 3, "endpoints": 1, "keys": 2, "event_streams": 0, "join_state_bytes": 0}
+    assert a.get("/v1/tenant")["usage"] == usage
+    assert operator.load([{"id": str(n), "query": "/b"} for n in range(5)])["registered"] == 5
+    assert "quotas.subs is no setting" in operator.refused(422, "PUT", "/v1/tenants/a", {"quotas": {"subs": 1}})
+
+
+def test_rates_are_429_for_the_tenant_alone(site):
+    clock = SimulatedClock()
+    site.start(clock)
+    a, b = site.tenant("a", requests_per_second=0.5), site.tenant("b", cpu_seconds_per_minute=0.001, event_streams=0)
+    responses = [a.ask("GET", "/v1/subscriptions") for _ in range(6)]
+    assert [each.status_code for each in responses] == [200] * 5 + [429]
+    assert responses[-1].headers["Retry-After"] == "2"
+    assert "quotas.requests_per_second allows 0.5" in responses[-1].json()["detail"]
+    b.load([{"id": str(n), "query": f"/b[c = {n}]"} for n in range(2000)])
+    assert "quotas.cpu_seconds_per_minute" in b.refused(429, "POST", "/v1/backtest", {"draft": {"query": "/a"}})
+    assert "quotas.event_streams allows 0" in b.refused(429, "GET", "/v1/events")
+    b.ok("DELETE", "/v1/subscriptions/1")
+    clock.move(timedelta(days=30))
+    a.get("/v1/subscriptions")
+    b.ok("POST", "/v1/backtest", {"draft": {"query": "/a"}})
+
+
+def test_a_query_that_is_too_costly_on_stored_documents_is_refused(site):
+    operator = site.start(**SMALL)
+    operator.publish("shop", "1", ORDER)
+    assert "quotas.cost_limit allows 200,000" in site.tenant("a").cannot_subscribe(COSTLY)
+
+
+@on_both
+@pytest.mark.parametrize("way", ["one by one", "in bulk", "delayed", "beside a join"])
+def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
+    operator = site.start(**SMALL)
+    victims, hog = [operator, *(site.tenant(name) for name in "ac")], site.tenant("b")
+    delay = {"delay_seconds": 0.001} if way == "delayed" else {}
+    hog.ok("PUT", "/v1/endpoints/hook", {"url": "http://127.0.0.1:9/"})
+    hog.load([{"id": str(n), "query": MIDDLING.format(n), **delay} for n in range(300)], "?endpoint=hook")
+    hog.subscribe("made", f"<a>{{{COSTLY}}}</a>", language="xquery", endpoint="hook", **delay)
+    hog.subscribe("cheap", "/order", **delay)
+    for n, user in enumerate(victims):
+        user.subscribe("twice", f"{DUPLICATE}[sku != 'x{n}']", stream="shop", **delay)
+    if way == "beside a join":
+        operator.subscribe("j", JOIN, language="xscl")
+    documents = dict.fromkeys(map(str, range(12)), ORDER)
+    if way == "in bulk":
+        operator.publish_many("shop", documents)
+    else:
+        for name, payload in documents.items():
+            operator.publish("shop", name, payload)
+    site.settle()
+    for user in victims:
+        assert user.told("twice") == list(documents)
+    assert hog.told("cheap") == list(documents)
+    assert hog.suspended().keys() == {"made", *map(str, range(300))}
+    assert len(operator.suspended()) == 301
+    assert hog.suspended()["made"] == "it exceeded quotas.cost_limit (200,000) on 3 documents within an hour"
+    (notice,) = [each for each in hog.get("/v1/notifications?limit=1000") if each["stream"] == "notices"]
+    assert "and so are 300 more" in notice["payload"]
+    assert hog.get("/v1/endpoints/hook")["waiting"] == 1
+    assert len({each["document"] for each in operator.get("/v1/dead-letters?limit=1000")}) <= 3
+    assert victims[1].get("/v1/dead-letters") == []
+    operator = site.start(**SMALL)
+    assert "undecided" not in operator.publish("shop", "after", ORDER)
+    hog.subscribe("0", "/order")
+    assert "0" not in hog.suspended()
+    assert "@b:0" in operator.publish("shop", "resumed", ORDER)["subscriptions"]
+
+
+def test_many_tenants_together_may_cost_more_than_the_first_pass(site):
+    operator = site.start(**SMALL)
+    for n in range(40):
+        site.tenant(f"t{n}").subscribe("twice", f"{DUPLICATE}[sku != 'x{n}']")
+    for name in "1234":
+        published = operator.publish("shop", name, ORDER)
+        assert (published["notifications"], published.get("undecided")) == (40, None)
+
+
+def test_strikes_expire_and_the_operators_subscriptions_are_never_suspended(site):
+    clock = SimulatedClock()
+    operator = site.start(clock, **SMALL)
+    a = site.tenant("a")
+    for user in (a, operator):
+        user.subscribe("costly", COSTLY)
+    for name in "1234":
+        assert len(operator.publish("shop", name, order(300))["undecided"]) == 2
+        clock.move(timedelta(minutes=31))
+    assert operator.suspended() == {}
+    for name in "567":
+        operator.publish("shop", name, ORDER)
+    assert operator.suspended().keys() == {"@a:costly"}
+
+
+@on_both
+def test_an_undecided_pair_can_be_retried(site):
+    operator = site.start(**SMALL)
+    a = site.tenant("a", cost_limit=1000)
+    a.load([{"id": name, "query": f"<r>{{count({COSTLY[:-4]}> 0])}}</r>", "language": "xquery"} for name in "st"])
+    operator.publish("shop", "1", order(12))
+    first, second = (f"/v1/dead-letters/{each['number']}" for each in a.get("/v1/dead-letters") if each["can_retry"])
+    assert a.ask("POST", first).json()["type"] == "urn:sardonyx:cost_limit"
+    site.tenant("a", cost_limit=10**8)
+    names = a.ok("POST", first)["subscriptions"] + operator.ok("POST", second)["subscriptions"]
+    assert names == ["t", "@a:s"]
+    assert [each["result"][:3] for each in a.get("/v1/notifications")] == ["<r>", "<r>"]
+    assert (a.get("/v1/dead-letters"), a.ask("POST", first).status_code) == ([], 404)
+
+
+def fill(operator):
+    operator.publish_many("news", {f"n{n}": f"<n><id>{n}</id>{'x' * 20_000}</n>" for n in range(100)})
+
+
+ENDLESS = "news/*->o[id->a] JOIN{a = b, INF} news/never->s[id->b]"
+
+
+def test_an_endless_join_fills_only_its_tenants_state(site):
+    operator = site.start()
+    a, b = site.tenant("a"), site.tenant("b", ["news", "shop"], join_window_seconds=None, join_state_bytes=500_000)
+    b.subscribe("endless", ENDLESS, language="xscl")
+    for user in (a, b, operator):
+        user.subscribe("j", JOIN, stream="shop", language="xscl")
+    fill(operator)
+    for n in range(5):
+        operator.publish_many("shop", {f"{kind}{n}": f"<{kind}><sku>{n}</sku></{kind}>" for kind in ("order", "ship")})
+    assert [len(user.told("j")) for user in (a, b, operator)] == [5, 5, 5]
+    assert list(b.suspended()) == ["endless"]
+    assert "quotas.join_state_bytes (500,000)" in b.suspended()["endless"]
+
+
+def test_the_largest_holder_pays_when_all_tenants_together_hold_too_much(site):
+    operator = site.start(broker={"joins": {"state_bytes": 1_000_000}})
+    a, b = site.tenant("a"), site.tenant("b", ["news"], join_window_seconds=None)
+    a.subscribe("j", JOIN, language="xscl")
+    b.subscribe("endless", ENDLESS, language="xscl")
+    operator.publish("shop", "o", "<order><sku>1</sku></order>")
+    fill(operator)
+    site.service._follow()
+    operator.publish("shop", "s", "<ship><sku>1</sku></ship>")
+    assert (a.told("j"), list(operator.suspended())) == (["s"], ["@b:endless"])
