@@ -13,7 +13,7 @@ RUN /opt/build/bin/maturin build --release --locked --out /wheels
 
 FROM python:3.13-slim-bookworm
 COPY --from=build /wheels /wheels
-RUN pip install --no-cache-dir "$(echo /wheels/*.whl)[service]" \
+RUN pip install --no-cache-dir "$(echo /wheels/*.whl)[channels]" \
     && rm -r /wheels \
     && echo 'host: 0.0.0.0' > /etc/sardonyx.yaml \
     && useradd --create-home sardonyx \

@@ -28,6 +28,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.service import backtesting
 from sardonyx.service.access.keys import Keys
 from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.channels.sender import Channels
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
@@ -77,6 +78,7 @@ class Host(Protocol):
     keys: Keys
     log: Log
     delivery: Dispatcher
+    channels: Channels
     changing_endpoints: dict[str, asyncio.Lock]
     open_streams: int
 

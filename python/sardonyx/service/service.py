@@ -19,6 +19,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.access.keys import Keys, read_key_file
 from sardonyx.service.account import Account
+from sardonyx.service.channels.items import item_of
+from sardonyx.service.channels.sender import Channels
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
@@ -76,6 +78,7 @@ class Service(Account):
         self.settings = settings or ServiceSettings()
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
+        self.channels = Channels(self.settings, partial(item_of, self.account_of))
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         url, schema = self.settings.store_url, self.settings.schema_name
         is_own, limit = self.settings.store is None, self.settings.result_copies_bytes
@@ -109,7 +112,13 @@ class Service(Account):
         held_back = "For how long an open PostgreSQL transaction has held notifications back."
         self.metrics.gauge("sardonyx_log_held_back_seconds", held_back, self.log.held_seconds)
         self.delivery = Dispatcher(
-            self.store, self.log, self.clock, self.settings, self.notices.about_endpoint, self.metrics.answered
+            self.store,
+            self.log,
+            self.clock,
+            self.settings,
+            self.notices.about_endpoint,
+            self.metrics.answered,
+            self.channels,
         )
         self.joins = JoinMemory(self.store, self.population.index, self.settings.data / "joins")
         self.joins.restore()

@@ -18,12 +18,13 @@ from pydantic_core import PydanticCustomError
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import public_url
+from sardonyx.service.channels.settings import ChannelsByName, ChannelSettings
 from sardonyx.service.tenants.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.scope import Tenant
 from sardonyx.system.locations import local_path
 
-__all__ = ["RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
+__all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
 
 _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
 
@@ -209,6 +210,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
+    channels: ChannelsByName = Field(default_factory=dict, description="Mail, chat and push services by name.")
     result_copies_bytes: int | None = Field(
         default=None,
         ge=0,

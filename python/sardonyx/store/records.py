@@ -198,8 +198,8 @@ class EndpointState:
 
     endpoint_id: str
     """Its name."""
-    url: str
-    """Where notifications are posted to."""
+    url: str | None
+    """Where notifications are posted to; None if it has a channel."""
     secret: str | None
     """The key that requests are signed with; None where it is not shown."""
     owner: str | None
@@ -218,6 +218,14 @@ class EndpointState:
     """When delivery was paused."""
     paused_reason: str | None
     """Why."""
+    channel: str | None = None
+    """For mail, chat or push: the channel's name in the settings."""
+    recipient: str | None = None
+    """Who gets the messages on that channel."""
+    confirmation: str | None = None
+    """`unsent`, `pending`, `confirmed` or `unsubscribed`; None if the recipient need not agree."""
+    header_names: tuple[str, ...] = ()
+    """The names of a webhook's custom headers."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -358,12 +358,33 @@ endpoint = Table(
     Column("gap_up_to", NUMBER),
     Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
     Column("former_secret_expires_at", MOMENT),
+    Column("headers", Text),
+    Column("channel", Text),
+    Column("recipient", Text),
+    Column("confirmation", Text),
+    Column("unsubscribe_token", Text),
+    Index("sardonyx_endpoint_unsubscribe_token", "unsubscribe_token"),
 )
 """Where the service delivers notifications: those up to the number `cursor` have arrived.
 
 After a failure the same notifications are sent again, up to `tried_up_to`, at `due_at`. `owner` is another endpoint,
 which is told when this one is paused. Notifications up to `gap_up_to` were deleted before they could be delivered.
 Requests are also signed with `former_secret` until `former_secret_expires_at`; null: until the next rotation.
+`headers` is a JSON object. An endpoint with a `channel` has an empty `url`. `confirmation` is null where the
+`recipient` need not agree, and otherwise `unsent`, `pending`, `confirmed` or `unsubscribed`.
+"""
+
+confirmation = Table(
+    "sardonyx_confirmation",
+    metadata,
+    Column("token_hash", Text, primary_key=True),
+    *(Column(name, Text, nullable=False) for name in ("unsubscribe_token", "tenant", "channel", "mailbox")),
+    Column("requested_at", MOMENT, nullable=False),
+    *(Index(f"sardonyx_confirmation_{name}", name) for name in ("tenant", "mailbox", "requested_at")),
+)
+"""Unanswered requests that a recipient confirm an endpoint. They outlive the endpoint, since they are rate-limited.
+
+`unsubscribe_token` identifies the endpoint and its recipient; `mailbox` is a hash of the normalised recipient.
 """
 
 attempt = Table(

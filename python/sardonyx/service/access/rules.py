@@ -25,6 +25,10 @@ _ROUTES = {
         GET /readyz
         GET /sign-in
         GET /static/{name}
+        GET /confirm/{token}
+        POST /confirm/{token}
+        GET /unsubscribe/{token}
+        POST /unsubscribe/{token}
     """,
     OPERATOR: """
         GET /metrics
@@ -53,6 +57,7 @@ _ROUTES = {
         GET /v1/notifications
         GET /v1/events
         GET /v1/feed.atom
+        GET /v1/channels
         GET /v1/endpoints
         GET /v1/endpoints/{endpoint_id}
         GET /v1/endpoints/{endpoint_id}/attempts
@@ -82,6 +87,7 @@ _ROUTES = {
         PUT /v1/endpoints/{endpoint_id}
         DELETE /v1/endpoints/{endpoint_id}
         POST /v1/endpoints/{endpoint_id}/test
+        POST /v1/endpoints/{endpoint_id}/confirmation
         POST /v1/endpoints/{endpoint_id}/pause
         POST /v1/endpoints/{endpoint_id}/resume
         POST /try
@@ -90,6 +96,8 @@ _ROUTES = {
         POST /endpoints
         POST /endpoints/{endpoint_id}/change
         POST /endpoints/{endpoint_id}/test
+        POST /endpoints/{endpoint_id}/confirmation
+        POST /endpoints/{endpoint_id}/pause
         POST /endpoints/{endpoint_id}/resume
         POST /endpoints/{endpoint_id}/remove
         POST /dead-letters

@@ -12,6 +12,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.api.models import (
     AttemptState,
+    ChannelState,
     EndpointFields,
     EndpointState,
     Number,
@@ -19,6 +20,7 @@ from sardonyx.service.api.models import (
     RemovedState,
 )
 from sardonyx.service.delivery import endpoints
+from sardonyx.service.delivery.webhooks import Answer
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.tenants.management import NAME
 
@@ -41,10 +43,16 @@ def router() -> APIRouter:
     async def require(account: Account, endpoint_id: str) -> None:
         await run_in_threadpool(known, account, endpoint_id)
 
+    @routes.get("/channels", response_model=list[ChannelState], responses=documented(), tags=tags)
+    def channels(account: Caller) -> Any:
+        """The channels for mail, chat and push that endpoints can name."""
+        usable = account.service.channels.usable_by(account.tenant_id)
+        return [{"name": each.name, "takes_recipient": each.takes_recipient} for each in usable]
+
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
     def read_all(
         account: Caller,
-        search: Annotated[str, Query(description="A text that the name or the URL contains.", max_length=500)] = "",
+        search: Annotated[str, Query(description="A text that the name or destination contains.", max_length=500)] = "",
         unhealthy: Annotated[bool, Query(description="Only endpoints that are failing or paused.")] = False,
         after: Annotated[str, Query(description="The last name of the previous page.")] = "",
         limit: Annotated[int | None, Query(ge=1, le=1000, description="The page size. By default all.")] = None,
@@ -62,12 +70,12 @@ def router() -> APIRouter:
     async def put(account: Caller, endpoint_id: Name, fields: EndpointFields) -> Any:
         """Make an endpoint, which gets notifications from now on, or change one.
 
-        Requests are signed as https://www.standardwebhooks.com says.
+        A recipient that must confirm is sent a link. Webhooks are signed as https://www.standardwebhooks.com says.
         A replaced secret signs for 7 more days by default.
         """
-        is_new = await run_in_threadpool(account.endpoint, endpoint_id) is None
-        made = await endpoints.put(account, endpoint_id, fields.url, secret=fields.secret, owner=fields.owner)
-        return made if is_new else replace(made, secret=None)
+        before = await run_in_threadpool(account.endpoint, endpoint_id)
+        made = await endpoints.put(account, endpoint_id, **fields.model_dump())
+        return made if before is None or before.secret is None else replace(made, secret=None)
 
     @routes.delete("/endpoints/{endpoint_id}", response_model=RemovedState, responses=documented(404, 409), tags=tags)
     async def remove(account: Caller, endpoint_id: Name) -> Any:
@@ -82,16 +90,15 @@ def router() -> APIRouter:
     async def test(account: Caller, endpoint_id: Name) -> Any:
         """Send a message of the type `test` now, and say what the endpoint answers."""
         await require(account, endpoint_id)
-        answer = await endpoints.test(account, endpoint_id)
-        return {
-            "endpoint": endpoint_id,
-            "first_notification": 0,
-            "last_notification": 0,
-            "attempted_at": answer.started,
-            "duration_ms": answer.duration.total_seconds() * 1000,
-            "status": answer.status,
-            "answer": answer.text,
-        }
+        return _attempt(endpoint_id, await endpoints.test(account, endpoint_id))
+
+    @routes.post(
+        "/endpoints/{endpoint_id}/confirmation", response_model=AttemptState, responses=documented(404), tags=tags
+    )
+    async def ask_to_confirm(account: Caller, endpoint_id: Name) -> Any:
+        """Send a new confirmation link to a recipient that has not confirmed, or has unsubscribed."""
+        await require(account, endpoint_id)
+        return _attempt(endpoint_id, await endpoints.ask_to_confirm(account, endpoint_id))
 
     @routes.post("/endpoints/{endpoint_id}/pause", response_model=EndpointState, responses=documented(404), tags=tags)
     async def pause(account: Caller, endpoint_id: Name) -> Any:
@@ -121,3 +128,15 @@ def router() -> APIRouter:
         return account.attempts(endpoint_id, limit, before=before)
 
     return routes
+
+
+def _attempt(endpoint_id: str, answer: Answer) -> dict[str, Any]:
+    return {
+        "endpoint": endpoint_id,
+        "first_notification": 0,
+        "last_notification": 0,
+        "attempted_at": answer.started,
+        "duration_ms": answer.duration.total_seconds() * 1000,
+        "status": answer.status,
+        "answer": answer.text,
+    }

@@ -218,19 +218,31 @@ class StoryState(Model):
     dead_letters: list[LetterState] = Field(description="What went wrong.")
 
 
-class EndpointFields(Model):
-    """An endpoint: a URL that notifications are posted to."""
-
-    url: str = Field(description="Where notifications are posted to.", examples=["https://example.org/hook"])
+class _Destination(Model):
+    url: str | None = Field(
+        default=None,
+        description="For a webhook: where notifications are posted.",
+        examples=["https://example.org/hook"],
+    )
     secret: str | None = Field(
         default=None,
         description="What requests are signed with. Without it the endpoint keeps its own secret, or gets one.",
         pattern=r"^whsec_([A-Za-z0-9+/]{4}){8,}([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$",
     )
     owner: str | None = Field(default=None, description="Another endpoint, which is told when this one does not work.")
+    channel: str | None = Field(default=None, description="For mail, chat or push, instead of `url`: the channel.")
+    recipient: str | None = Field(default=None, description="A mail address, topic or number on that channel.")
 
 
-class EndpointState(EndpointFields):
+class EndpointFields(_Destination):
+    """An endpoint: a webhook, or a recipient on a channel."""
+
+    headers: dict[str, str] | None = Field(
+        default=None, description="Further headers of a webhook; values are never shown again. Null keeps them."
+    )
+
+
+class EndpointState(_Destination):
     """An endpoint, and how delivery to it goes."""
 
     endpoint_id: str = Field(description="Its name.")
@@ -241,6 +253,18 @@ class EndpointState(EndpointFields):
     due_at: datetime | None = Field(description="When the next attempt is.")
     paused_at: datetime | None = Field(description="When delivery was paused.")
     paused_reason: str | None = Field(description="Why.")
+    header_names: list[str] = Field(default=[], description="The names of its further headers.")
+    confirmation: Literal["unsent", "pending", "confirmed", "unsubscribed"] | None = Field(
+        default=None,
+        description="Whether its recipient agrees; null if none is asked. For `unsent` its attempts have the reason.",
+    )
+
+
+class ChannelState(Model):
+    """A mail server, chat or push service that endpoints can name."""
+
+    name: str = Field(description="Its name.")
+    takes_recipient: bool = Field(description="Whether an endpoint gives a recipient.")
 
 
 class RemovedState(Model):

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Form, HTTPException, Query, Request
+from fastapi import APIRouter, Depends, Form, HTTPException, Query, Request
 from fastapi.responses import RedirectResponse, Response
 
-from sardonyx.errors import QuotaError, SardonyxError, SettingsError
+from sardonyx.errors import QuotaError, SettingsError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.delivery import endpoints
 from sardonyx.service.delivery.webhooks import Answer
+from sardonyx.service.problems import Problem
 from sardonyx.store.reading.activity import batch_sizes
 
 __all__ = ["router"]
@@ -22,6 +24,51 @@ __all__ = ["router"]
 _ROWS = 50
 
 Text = Annotated[str, Form()]
+
+
+@dataclass(frozen=True, slots=True)
+class _Fields:
+    """The form that creates or changes an endpoint."""
+
+    url: Text = ""
+    owner: Text = ""
+    channel: Text = ""
+    recipient: Text = ""
+    headers: Text = ""
+    clear_headers: Annotated[bool, Form()] = False
+
+    async def save(self, account: Account, endpoint_id: str) -> tuple[int, str] | None:
+        """Create or change the endpoint; returns status and reason if that is refused."""
+        # The form has the fields of both kinds; the choice of a channel says which count.
+        try:
+            if self.channel:
+                kind: dict[str, Any] = {"channel": self.channel, "recipient": self.recipient.strip() or None}
+            elif self.recipient.strip() and not self.url.strip():
+                raise SettingsError("choose the recipient's channel")
+            else:
+                kind = {"url": self.url.strip(), "headers": self._headers()}
+            await endpoints.put(account, endpoint_id, owner=self.owner or None, **kind)
+        except (SettingsError, QuotaError) as error:
+            return 422, str(error)
+        except Problem as problem:
+            return problem.status_code, problem.detail
+        return None
+
+    def _headers(self) -> dict[str, str] | None:
+        headers: dict[str, str] = {}
+        for line in filter(str.strip, self.headers.splitlines()):
+            name, colon, value = map(str.strip, line.partition(":"))
+            if not colon or name in headers:
+                raise SettingsError("write each header once, as Name: value")
+            headers[name] = value
+        return headers if headers or self.clear_headers else None
+
+
+Fields = Annotated[_Fields, Depends()]
+
+
+def _channels(account: Account) -> list[str]:
+    return [each.name for each in account.service.channels.usable_by(account.tenant_id)]
 
 
 def router(pages: Pages) -> APIRouter:
@@ -33,24 +80,28 @@ def router(pages: Pages) -> APIRouter:
         request: Request,
         endpoint_id: str,
         answer: Answer | None = None,
-        error: SardonyxError | None = None,
         before: int | None = None,
+        refusal: tuple[int, str] | None = None,
+        given: _Fields | None = None,
     ) -> Response:
         known = account.endpoint(endpoint_id)
         if known is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
         found = account.attempts(endpoint_id, _ROWS + 1, before=before)
         attempts = found[:_ROWS]
+        status, error = refusal or (200, None)
         return pages(
             request,
             "endpoint.html",
-            status=200 if error is None else 422,
+            status=status,
             endpoint=known,
             attempts=list(zip(attempts, batch_sizes(account, attempts), strict=True)),
             answer=answer,
             has_more=len(found) > _ROWS,
             names=account.endpoint_names(),
             error=error,
+            given=given or known,
+            channels=_channels(account),
             # Whoever has it can write notifications that seem to come from here.
             has_secret=request.state.key.allows("subscribe"),
         )
@@ -59,7 +110,12 @@ def router(pages: Pages) -> APIRouter:
         account: Account, request: Request, q: str = "", after: str = "", unhealthy: bool = False, **form: Any
     ) -> Response:
         found = account.endpoints(q.strip(), after=after, limit=_ROWS + 1, only_unhealthy=unhealthy)
-        form |= {"q": q.strip(), "unhealthy": unhealthy, "names": account.endpoint_names()}
+        form |= {
+            "q": q.strip(),
+            "unhealthy": unhealthy,
+            "names": account.endpoint_names(),
+            "channels": _channels(account),
+        }
         return pages(request, "endpoints.html", endpoints=found[:_ROWS], has_more=len(found) > _ROWS, **form)
 
     @routes.get("/endpoints")
@@ -70,39 +126,49 @@ def router(pages: Pages) -> APIRouter:
         after: str = "",
         unhealthy: bool = False,
     ) -> Response:
-        return listing(account, request, q, after, unhealthy, error=None, given={})
+        return listing(account, request, q, after, unhealthy, error=None, given=_Fields(), name="")
 
     @routes.post("/endpoints")
-    async def put(
-        account: Caller, request: Request, endpoint_id: Text = "", url: Text = "", owner: Text = ""
-    ) -> Response:
-        try:
-            if await asyncio.to_thread(account.endpoint, endpoint_id.strip()) is not None:
-                raise SettingsError(f"there is an endpoint {endpoint_id.strip()!r} already; its page can change it")
-            await endpoints.put(account, endpoint_id.strip(), url.strip(), owner=owner or None)
-        except (SettingsError, QuotaError) as error:
-            given = {"endpoint_id": endpoint_id, "url": url, "owner": owner}
-            return await asyncio.to_thread(listing, account, request, status=422, error=error, given=given)
-        return RedirectResponse(place("endpoints", endpoint_id.strip()), 303)
+    async def put(account: Caller, request: Request, fields: Fields, endpoint_id: Text = "") -> Response:
+        name = endpoint_id.strip()
+        if await asyncio.to_thread(account.endpoint, name) is not None:
+            status, error = 422, f"there is an endpoint {name!r} already; its page can change it"
+        elif refusal := await fields.save(account, name):
+            status, error = refusal
+        else:
+            return RedirectResponse(place("endpoints", name), 303)
+        return await asyncio.to_thread(listing, account, request, status=status, error=error, given=fields, name=name)
 
     @routes.get("/endpoints/{endpoint_id}")
     def look(account: Caller, request: Request, endpoint_id: str, before: int | None = None) -> Response:
         return one(account, request, endpoint_id, before=before)
 
     @routes.post("/endpoints/{endpoint_id}/change")
-    async def change(account: Caller, request: Request, endpoint_id: str, url: Text = "", owner: Text = "") -> Response:
+    async def change(account: Caller, request: Request, endpoint_id: str, fields: Fields) -> Response:
         if await asyncio.to_thread(account.endpoint, endpoint_id) is None:
             raise HTTPException(404, f"there is no endpoint {endpoint_id!r}")
-        try:
-            await endpoints.put(account, endpoint_id, url.strip(), owner=owner or None)
-        except (SettingsError, QuotaError) as error:
-            return await asyncio.to_thread(one, account, request, endpoint_id, None, error)
+        if refusal := await fields.save(account, endpoint_id):
+            return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal, given=fields)
         return RedirectResponse(place("endpoints", endpoint_id), 303)
 
     @routes.post("/endpoints/{endpoint_id}/test")
     async def test(account: Caller, request: Request, endpoint_id: str) -> Response:
         answer = await endpoints.test(account, endpoint_id)
         return await asyncio.to_thread(one, account, request, endpoint_id, answer)
+
+    @routes.post("/endpoints/{endpoint_id}/confirmation")
+    async def ask_to_confirm(account: Caller, request: Request, endpoint_id: str) -> Response:
+        try:
+            await endpoints.ask_to_confirm(account, endpoint_id)
+        except Problem as problem:
+            refusal = problem.status_code, problem.detail
+            return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal)
+        return RedirectResponse(place("endpoints", endpoint_id), 303)
+
+    @routes.post("/endpoints/{endpoint_id}/pause")
+    async def pause(account: Caller, endpoint_id: str) -> Response:
+        await endpoints.pause(account, endpoint_id)
+        return RedirectResponse(place("endpoints", endpoint_id), 303)
 
     @routes.post("/endpoints/{endpoint_id}/resume")
     async def resume(account: Caller, endpoint_id: str, start: Text = "all", since: Text = "") -> Response:

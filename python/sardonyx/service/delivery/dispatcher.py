@@ -11,12 +11,13 @@ import aiohttp
 
 from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
+from sardonyx.service.channels.sender import Channels, ChannelSender, may_receive
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
-from sardonyx.service.delivery.worker import Tell, Worker
+from sardonyx.service.delivery.worker import Tell, Transport, Worker
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store
 from sardonyx.store.delivery import endpoints
@@ -33,7 +34,7 @@ class Dispatcher:
 
     def __init__(
         self, store: Store, log: Log, clock: Clock, settings: ServiceSettings, tell: Tell,
-        on_answer: Callable[[Answer], None],
+        on_answer: Callable[[Answer], None], channels: Channels | None = None,
     ) -> None:  # fmt: skip
         self._store = store
         self._log = log
@@ -41,6 +42,7 @@ class Dispatcher:
         self._networks = settings.allowed_networks
         self._limiter = Limiter(settings.webhooks.concurrency)
         self._tell = tell
+        self._channels = channels
         self._journal = Journal(store, on_answer)
         self._client: aiohttp.ClientSession | None = None
         self._workers: dict[str, asyncio.Task[None]] = {}
@@ -105,16 +107,26 @@ class Dispatcher:
         rows = await asyncio.to_thread(endpoints.load, self._store, endpoint_id=endpoint_id)
         if not rows or self._client is None:
             raise SettingsError(f"there is no endpoint {endpoint_id!r}")
-        now = self._clock.now()
-        message = Message.saying("test", f"test-{endpoint_id}-{now.timestamp():.6f}", now)
-        return await Sender(self._client, self._limiter, self._clock, rows[0]).post(message)
+        sender = self._sender(rows[0])
+        return await sender.post(await sender.saying("test"))
+
+    async def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
+        """Save an attempt that no worker made."""
+        self._journal.record(endpoint_id, message, answer)
+        await self._journal.write()
+
+    def _sender(self, row: Any) -> Transport:
+        if row.channel is not None:
+            assert self._channels is not None
+            return ChannelSender(self._channels, self._clock, row)
+        assert self._client is not None
+        return Sender(self._client, self._limiter, self._clock, row)
 
     def _start(self, endpoint_id: str, row: Any = None, empty_up_to: int = 0) -> None:
         self._workers[endpoint_id] = asyncio.create_task(self._deliver(endpoint_id, row, empty_up_to))
 
     async def _deliver(self, endpoint_id: str, row: Any, empty_up_to: int) -> None:
         """Deliver to an endpoint; without its `row` as the store has it."""
-        assert self._client is not None
         progress: Progress | None = None
         while True:
             try:
@@ -123,8 +135,9 @@ class Dispatcher:
                     if not rows:
                         return
                     row = rows[0]
-                progress = progress or _progress(row)
-                sender = Sender(self._client, self._limiter, self._clock, row)
+                if not may_receive(row):
+                    return
+                progress, sender = progress or _progress(row), self._sender(row)
                 await Worker(progress, self._log, sender, self._clock, self._journal, self._tell).run(empty_up_to)
             except Exception:  # noqa: BLE001  it is logged
                 # Whatever it is, it must not end delivery.

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable, Coroutine
-from datetime import datetime, timedelta
+from collections.abc import Callable, Coroutine, Mapping
+from datetime import datetime
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar
 
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
-from sardonyx.service import outgoing
 from sardonyx.service.account import Account, Host
-from sardonyx.service.delivery.webhooks import Answer, new_secret
+from sardonyx.service.channels import consent
+from sardonyx.service.delivery.destination import Destination
+from sardonyx.service.delivery.webhooks import Answer
 from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.store import Delivery, Store
 from sardonyx.store.delivery import endpoints, log
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import NOTICES, prefix_in
 
-__all__ = ["pause", "put", "remove", "resume", "test"]
+__all__ = ["ask_to_confirm", "pause", "put", "remove", "resume", "test"]
 
 _Given = ParamSpec("_Given")
 _Made = TypeVar("_Made")
@@ -40,20 +41,33 @@ def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Gi
     return wait
 
 
-@_in_turn
 async def put(
-    account: Account, endpoint_id: str, url: str, *, secret: str | None = None, owner: str | None = None
-) -> EndpointState:
+    account: Account, endpoint_id: str, url: str | None = None, *, secret: str | None = None, owner: str | None = None,
+    headers: Mapping[str, str] | None = None, channel: str | None = None, recipient: str | None = None,
+) -> EndpointState:  # fmt: skip
     """Make an endpoint, which gets notifications from now on, or change one, which goes on where it is.
 
-    Without a `secret` it keeps its own, or gets a new one. A replaced secret signs too, for `former_secret_days`.
-    `owner` is another endpoint, which is told when this one does not work. Raises `SettingsError` and `QuotaError`.
+    A webhook has a `url`. Without `secret` or `headers` it keeps its own; a replaced secret signs too, for
+    `former_secret_days`. Any other endpoint has a `channel`, and a new `recipient` may be asked to confirm. `owner` is
+    another endpoint, which is told when this one does not work. Raises `SettingsError`, `QuotaError`, and a `Problem`
+    of status 429 for too many confirmation requests.
     """
+    destination = Destination(url, secret, headers, channel, recipient)
+    # A slow name server or mail server must not hold up other changes.
+    await asyncio.to_thread(destination.check, account.service, account.scope.stored(endpoint_id))
+    state = await _put(account, endpoint_id, destination, owner)
+    if state.confirmation != "unsent":
+        return state
+    await ask_to_confirm(account, endpoint_id)
+    return await _known(account, endpoint_id)
+
+
+@_in_turn
+async def _put(account: Account, endpoint_id: str, destination: Destination, owner: str | None) -> EndpointState:
     name = account.scope.stored(endpoint_id)
     holder = account.service.account_of(name)  # the operator may name a tenant's
     if not _NAME.fullmatch(holder.scope.shown(name)):
         raise SettingsError(f"{endpoint_id!r} is no name of an endpoint; it may have letters, digits, '.', '_', '-'")
-    await asyncio.to_thread(outgoing.check_url, url, account.settings.allowed_networks)
     known = await asyncio.to_thread(account.endpoint, endpoint_id)
     if owner is not None:
         is_other = owner != endpoint_id and prefix_in(account.scope.stored(owner)) == holder.scope.prefix
@@ -63,16 +77,8 @@ async def put(
     quotas = holder.quotas
     if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
         raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
-    values: dict[str, Any] = {"url": url, "owner": owner, "changed_at": account.clock.now()}
-    if secret is not None and known is not None and secret != known.secret:
-        days = account.settings.webhooks.former_secret_days
-        expiry = None if days is None else account.clock.now() + timedelta(days=days)
-        values |= {"secret": secret, "former_secret": known.secret, "former_secret_expires_at": expiry}
-    if known is not None and url != known.url:
-        # What went wrong at the former address says nothing of this one.
-        values |= {"attempts": 0, "failing_since": None, "due_at": None}
-    if known is None:
-        values["secret"] = secret or new_secret()
+    values = await asyncio.to_thread(destination.columns, account.service, name, known)
+    values |= {"owner": owner, "changed_at": account.clock.now()}
     await account.service.delivery.change(
         account.scope.stored(endpoint_id), endpoints.create if known is None else endpoints.update, **values
     )
@@ -147,6 +153,12 @@ async def test(account: Account, endpoint_id: str) -> Answer:
     """Send a message of the type `test` now. Raises `SettingsError` for an unknown endpoint."""
     await _known(account, endpoint_id)
     return await account.service.delivery.test(account.scope.stored(endpoint_id))
+
+
+async def ask_to_confirm(account: Account, endpoint_id: str) -> Answer:
+    """Send the recipient a new confirmation link. Raises `SettingsError`, and a `Problem` of status 429."""
+    await _known(account, endpoint_id)
+    return await consent.request(account.service, account.scope.stored(endpoint_id))
 
 
 async def _known(account: Account, endpoint_id: str) -> EndpointState:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import hashlib
+import json
 import secrets
 import time
 from collections.abc import Sequence
@@ -20,8 +21,10 @@ from standardwebhooks import Webhook
 from sardonyx.model import in_utc
 from sardonyx.service import outgoing
 from sardonyx.service.clock import Clock
+from sardonyx.service.delivery.headers import redact
 from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Entry
+from sardonyx.store.scope import prefix_in
 
 __all__ = ["Answer", "Message", "Sender", "new_secret"]
 
@@ -50,11 +53,13 @@ class Message:
     message_id: str
     """The same for the same content."""
     body: bytes
-    """JSON."""
+    """JSON; for a channel, text."""
     first: int
     """The number of the first notification in it."""
     last: int
     """The number of the last one."""
+    title: str = ""
+    """For a channel."""
 
     @classmethod
     def of(cls, entries: Sequence[Entry]) -> Message:
@@ -79,7 +84,7 @@ class Answer:
     """What came of a request."""
 
     status: int | None
-    """The HTTP status; None if there was no answer."""
+    """The HTTP or SMTP status; None if there was no answer."""
     text: str
     """The start of the answer, or why there was none."""
     started: datetime
@@ -88,6 +93,10 @@ class Answer:
     """How long it took."""
     wait: timedelta | None = None
     """How long the endpoint wants to be left alone."""
+    is_smtp: bool = False
+    """Whether a mail server answered."""
+    refuses_data: bool = False
+    """Whether that server refuses this message for good."""
 
     @property
     def is_taken(self) -> bool:
@@ -97,15 +106,23 @@ class Answer:
     @property
     def refuses_content(self) -> bool:
         """Whether the endpoint works, but not with this message."""
-        return self.status in _REFUSES_CONTENT
+        return self.refuses_data if self.is_smtp else self.status in _REFUSES_CONTENT
+
+    @property
+    def is_gone(self) -> bool:
+        """Whether the endpoint says that it does not exist: HTTP 410, or no such mailbox (RFC 3463)."""
+        return self.text.startswith("5.1.1 ") if self.is_smtp else self.status == 410
 
     def __str__(self) -> str:
         """Status and text in one line."""
-        return self.text if self.status is None else f"HTTP {self.status} {self.text[:200]}".rstrip()
+        protocol = "SMTP" if self.is_smtp else "HTTP"
+        return self.text if self.status is None else f"{protocol} {self.status} {self.text[:200]}".rstrip()
 
 
 class Sender:
     """Posts messages to one endpoint, given as its row."""
+
+    batch_bytes: int | None = 256 * 1024
 
     def __init__(self, client: aiohttp.ClientSession, limiter: Limiter, clock: Clock, endpoint: Any) -> None:
         self._client = client
@@ -114,6 +131,19 @@ class Sender:
         self._endpoint = endpoint
         self._is_slow: bool = endpoint.attempts > 0
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
+        self._headers: dict[str, str] = json.loads(endpoint.headers or "{}")
+        # A receiver may quote what it refuses, also without a scheme such as Bearer.
+        self._secrets = [each for value in self._headers.values() for each in (value, *value.split()[-1:]) if each[3:]]
+
+    async def compose(self, entries: Sequence[Entry]) -> Message:
+        """The message with all of some notifications."""
+        return Message.of(entries)
+
+    async def saying(self, kind: str, place: int = 0) -> Message:
+        """A `test`, or a `gap` up to some place in the log."""
+        now, name = self._clock.now(), self._endpoint.endpoint_id
+        mark = place if kind == "gap" else f"{now.timestamp():.6f}"
+        return Message.saying(kind, f"{kind}-{name.removeprefix(prefix_in(name))}-{mark}", now, place)
 
     async def post(self, message: Message) -> Answer:
         """Send a message when the limiter allows; the timeout starts then. Whatever goes wrong is in the answer."""
@@ -128,6 +158,7 @@ class Sender:
         if self._endpoint.former_secret and (expiry is None or moment < expiry):
             keys.append(self._endpoint.former_secret)
         headers = {
+            **self._headers,
             "Content-Type": "application/json",
             "webhook-id": message.message_id,
             "webhook-timestamp": str(int(moment.timestamp())),
@@ -137,7 +168,7 @@ class Sender:
 
         def answer(status: int | None, text: str, wait: timedelta | None = None) -> Answer:
             # A header may have bytes that are no UTF-8; no database would take the text.
-            said = text.encode("utf-8", "replace").decode().replace("\0", "\ufffd")
+            said = redact(text, self._secrets).encode("utf-8", "replace").decode().replace("\0", "\ufffd")
             return Answer(status, said, moment, timedelta(seconds=time.monotonic() - began), wait)
 
         try:

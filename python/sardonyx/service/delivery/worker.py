@@ -5,19 +5,19 @@ from __future__ import annotations
 import logging
 import random
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime, timedelta
+from typing import Protocol
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
-from sardonyx.service.delivery.webhooks import Answer, Message, Sender
+from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.store.delivery.endpoints import Progress
 
-__all__ = ["Tell", "Worker"]
+__all__ = ["Tell", "Transport", "Worker"]
 
 _MOST = 100
-_MOST_BYTES = 256 * 1024
 _REFUSALS = 5
 """So often an endpoint may refuse a notification before others are tried without it."""
 _LONGEST_WAIT = timedelta(minutes=10)
@@ -32,11 +32,27 @@ Tell = Callable[[str, str, datetime, str], Awaitable[None]]
 """Tells the owner of an endpoint: what happened, to which, since when, and the answer. Saying it again does nothing."""
 
 
+class Transport(Protocol):
+    """Makes and sends the messages of one endpoint: a webhook or a channel."""
+
+    batch_bytes: int | None
+    """The most JSON of notifications in one message."""
+
+    async def compose(self, entries: Sequence[Entry]) -> Message:
+        """A message with the first notification, and with as many of the next ones as fit."""
+
+    async def saying(self, kind: str, place: int = 0) -> Message:
+        """A `test`, or a `gap` up to some place in the log."""
+
+    async def post(self, message: Message) -> Answer:
+        """Send a message. Whatever goes wrong is in the answer."""
+
+
 class Worker:
     """Delivers to one endpoint until it is paused or cancelled."""
 
     def __init__(
-        self, progress: Progress, log: Log, sender: Sender, clock: Clock, journal: Journal, tell: Tell
+        self, progress: Progress, log: Log, sender: Transport, clock: Clock, journal: Journal, tell: Tell
     ) -> None:
         self._progress = progress
         self._log = log
@@ -65,8 +81,7 @@ class Worker:
 
     async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
         """Say that older notifications were deleted before they could be delivered."""
-        name = f"gap-{self._progress.endpoint_id}-{up_to}"
-        message = Message.saying("gap", name, self._clock.now(), up_to)
+        message = await self._sender.saying("gap", up_to)
         answer = await self._send(message)
         if not answer.is_taken:
             if answer.status is None or not await self._takes_another(follower):
@@ -86,8 +101,9 @@ class Worker:
             self._waiting.extend(await follower.take(_MOST))
             if not self._waiting:
                 return False
-        batch = self._batch()
-        message = Message.of(batch)
+        offered = self._batch()
+        message = await self._sender.compose(offered)
+        batch = [entry for entry in offered if entry.number <= message.last]
         answer = await self._send(message)
         if answer.is_taken:
             self._given_up = None
@@ -103,10 +119,10 @@ class Worker:
         """What is sent together. What failed is sent again as it was, so that the endpoint knows it again."""
         tried = self._progress.tried_up_to
         batch: list[Entry] = []
-        size = 0
+        size, most_bytes = 0, self._sender.batch_bytes
         for entry in self._waiting:
-            size += len(entry.json)
-            is_full = len(batch) == self._size or size > _MOST_BYTES
+            size += 0 if most_bytes is None else len(entry.json)
+            is_full = len(batch) == self._size or size > (most_bytes or 0)
             if batch and (entry.number in self._ahead or (is_full if tried is None else entry.number > tried)):
                 break
             batch.append(entry)
@@ -153,7 +169,7 @@ class Worker:
             return False
         # It may refuse the next ones too: each time a further one is tried.
         entry = others[further % len(others)]
-        message = Message.of([entry])
+        message = await self._sender.compose([entry])
         answer = await self._sender.post(message)
         self._journal.record(self._progress.endpoint_id, message, answer)
         if answer.is_taken:
@@ -180,7 +196,7 @@ class Worker:
         progress.due_at = now + wait * random.uniform(1, 1.2)  # noqa: S311  so that not all come back at once
         since = progress.failing_since or now
         lasted = now - since
-        if lasted >= _PAUSED_AFTER or answer.status == 410:
+        if lasted >= _PAUSED_AFTER or answer.is_gone:
             await self._tell("endpoint-paused", progress.endpoint_id, since, str(answer))
             progress.paused_at, progress.paused_reason, progress.due_at = now, str(answer), None
         elif lasted >= _TOLD_AFTER:

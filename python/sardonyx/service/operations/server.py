@@ -59,6 +59,7 @@ class Server(uvicorn.Server):
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
         await super().startup(sockets)
+        self._service.channels.port = self.servers[0].sockets[0].getsockname()[1]
         host, port = self.servers[0].sockets[0].getsockname()[:2]
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104
         self._on_start(f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -267,13 +268,18 @@ class Queries:
     def endpoints(
         self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
     ) -> list[EndpointState]:
-        """Endpoints whose name or URL contains a text, by name, after the name `after`; by default all.
+        """Endpoints whose name or destination contains a text, by name, after the name `after`; by default all.
 
         `only_unhealthy` selects those that are failing or paused.
         """
         asked = self._endpoints().where(_endpoint.endpoint_id > self.scope.stored(after))
         if search_for:
-            columns = (sa.func.substr(_endpoint.endpoint_id, len(self.scope.prefix) + 1, type_=sa.Text), _endpoint.url)
+            columns = (
+                sa.func.substr(_endpoint.endpoint_id, len(self.scope.prefix) + 1, type_=sa.Text),
+                _endpoint.url,
+                _endpoint.channel,
+                _endpoint.recipient,
+            )
             asked = asked.where(sa.or_(*(column.icontains(search_for, autoescape=True) for column in columns)))
         if only_unhealthy:
             asked = asked.where(_IS_FAILING | _IS_PAUSED)
@@ -408,7 +414,10 @@ def _as_attempt(row: Any) -> Attempt:
 
 
 def _as_endpoint(row: Any) -> EndpointState:
-    return EndpointState(*(getattr(row, name) for name in EndpointState.__dataclass_fields__))
+    fields = {name: getattr(row, name) for name in EndpointState.__dataclass_fields__.keys() - {"header_names"}}
+    if row.channel is not None:
+        fields.update(url=None, secret=None)
+    return EndpointState(**fields, header_names=tuple(json.loads(row.headers or "{}")))
 
 
 def _as_letter(row: Any) -> StoredLetter:

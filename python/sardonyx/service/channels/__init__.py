@@ -1,0 +1,1 @@
+"""Mail, chat and push as kinds of endpoint, sent with Apprise."""

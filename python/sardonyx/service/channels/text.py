@@ -1,0 +1,97 @@
+"""Untrusted text in messages: without control characters, markup or mentions, and within a size."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from xml.etree.ElementTree import Element, ParseError, fromstring
+
+__all__ = ["inert", "one_line", "plain", "readable", "shortened"]
+
+_CONTROL = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+_URL = re.compile(r"(https?://[^\s<>\"]+)")
+_EDGE_UNDERSCORE = r"(?<![^\W_])_|_(?![^\W_])"
+_ACTIVE_IN_URL = re.compile(rf"[@*`|\\\[\]]|~(?=~)|{_EDGE_UNDERSCORE}")
+_ACTIVE = re.compile(rf"[*`~|\\]|{_EDGE_UNDERSCORE}|<(?=\S)|^ *[>#]", re.MULTILINE)
+_LOOKALIKES = str.maketrans("*`~|\\_<>#", "∗ˋ∼∣∖ˍ‹›＃")
+_JOINED = re.compile(r"@(?=\S)|\](?=[(\[:])|&(?=#?\w+;)|^(?=[=/]|- *-|-$)", re.MULTILINE)
+
+
+def plain(text: str) -> str:
+    """Text with simple line breaks, and without control characters or overrides of the writing direction."""
+    return _CONTROL.sub(" ", "\n".join(line.strip() for line in text.splitlines())).strip()
+
+
+def one_line(text: str) -> str:
+    """Text for a title or mail header. A zero-width space keeps mail programs from decoding RFC 2047 words.
+
+    >>> one_line("Storm\\r\\nBcc: x =?utf-8?q?y?=")
+    'Storm Bcc: x =\\u200b?utf-8?q?y?='
+    """
+    return " ".join(plain(text).split()).replace("=?", "=\u200b?")
+
+
+def inert(text: str) -> str:
+    """Text in which no chat finds markup, a mention or a command.
+
+    Several chats render Markdown in what Apprise sends as plain text, and they disagree on escapes. So active
+    characters become lookalikes, are split by a zero-width space, or in a URL are percent-encoded.
+
+    >>> inert("*Run* <!channel> @all snake_case https://example.org/@a")
+    '∗Run∗ ‹!channel> @\\u200ball snake_case https://example.org/%40a'
+    """
+    parts = _URL.split(text)
+    parts[1::2] = [_ACTIVE_IN_URL.sub(lambda found: f"%{ord(found[0]):02X}", url) for url in parts[1::2]]
+    # The extra character stands for a URL that follows, as in <https://...|label>.
+    parts[::2] = [_ACTIVE.sub(lambda found: found[0].translate(_LOOKALIKES), f"{each}.")[:-1] for each in parts[::2]]
+    parts[::2] = [_JOINED.sub("\\g<0>\u200b", f"{each}.")[:-1] for each in parts[::2]]
+    return "".join(parts)
+
+
+def shortened(text: str, fits: Callable[[str], bool]) -> str:
+    """The text, or its longest start that fits with an ellipsis; empty if none does.
+
+    >>> shortened("Severe thunderstorms", lambda text: len(text) <= 10)
+    'Severe th…'
+    """
+    if fits(text):
+        return text
+    low, high = 0, len(text)
+    while high - low > 1:
+        middle = (low + high) // 2
+        low, high = (middle, high) if fits(f"{text[:middle].rstrip()}…") else (low, middle)
+    return f"{text[:low].rstrip()}…" if low else ""
+
+
+def readable(xml: str) -> str:
+    """A result or document as lines of names and values. What is no XML fragment stays as it is.
+
+    >>> print(readable("<order id='7'><item>Tea &amp; milk</item><note>very <b>hot</b></note></order>"))
+    id: 7
+    item: Tea & milk
+    note: very hot
+    """
+    content = re.sub(r"\A\s*<\?xml[^>]*>", "", xml)
+    try:
+        root = fromstring(f"<_>{content}</_>")  # noqa: S314  inside an element there can be no DTD
+    except ParseError:
+        return xml
+    lines: list[str] = []
+    stack = [root]
+    while stack:
+        element = stack.pop()
+        lines += (f"{_local(name)}: {value}" for name, value in element.items() if "XMLSchema-instance}" not in name)
+        if _has_text(element):
+            text = "".join(element.itertext()).strip()
+            lines.append(text if element is root else f"{_local(element.tag)}: {text}")
+        else:
+            stack += reversed(element)
+    return "\n".join(lines) or xml
+
+
+def _local(name: str) -> str:
+    return name.rpartition("}")[2]
+
+
+def _has_text(element: Element) -> bool:
+    return any(text and not text.isspace() for text in (element.text, *(child.tail for child in element)))

@@ -1,0 +1,76 @@
+"""Messages fit their channel, leave out no notification, and hold no markup."""
+
+from __future__ import annotations
+
+import re
+
+import markdown
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from sardonyx.service.channels.messages import Item, Layout, compose
+from sardonyx.service.channels.text import inert, plain, readable
+
+MARKUP = [
+    *("*", "**", "_", "__", "`", "```", "~~", "||", "\\", "# ", "> ", "\n", "\n\n", " ", "a", "===", "---", "&lt;"),
+    *("[a]", "(b)", "![a](", ")", "[a]: ", "<b>", "<", ">", "https://example.org/", "@all", "<!channel>", "<@1>"),
+]
+
+
+@given(st.lists(st.sampled_from(MARKUP), max_size=12).map("".join))
+def test_markdown_finds_nothing_in_inert_text(text):
+    safe = inert(plain(text))
+    assert set(re.findall(r"<(\w+)", markdown.markdown(safe, extensions=["fenced_code"]))) <= {"p"}
+    assert not re.search(r"@[\w*]|<\S|~~|\|\|", safe)
+
+
+def test_ordinary_text_is_unchanged():
+    text = "Gusts > 90 km/h (level 3) - see https://example.org/~a/b_c?d=1&e=2#f\n- stay in, max_speed < 30 & slow"
+    assert inert(text) == text
+
+
+@given(
+    st.lists(
+        st.tuples(st.text(max_size=200), st.text("aé*😀 \n", max_size=600), st.booleans()), min_size=1, max_size=9
+    ),
+    st.builds(Layout, st.integers(160, 3000), st.sampled_from([0, 60, 250]), st.booleans()),
+)
+def test_every_notification_is_in_a_message_that_fits(parts, layout):
+    items = [
+        Item(f"[{number}] {title}", text, f"https://example.org/{number}" * has_link, "storms", str(number))
+        for number, (title, text, has_link) in enumerate(parts)
+    ]
+    while items:
+        title, body, count = compose(items, layout, "Unsubscribe")
+        assert len(f"{title}\n{body}".encode()) <= layout.size
+        assert len(title.encode()) <= layout.title_size
+        assert body.endswith("Unsubscribe")
+        assert count >= 1
+        assert all(f"[{item.document_id}]" in title + body for item in items[:count])
+        items = items[count:]
+
+
+def test_a_long_text_is_shortened_and_its_link_stays():
+    item = Item("Storm", "word " * 1000, "https://example.org/storm", "storms")
+    assert compose([item], Layout(60, 0))[:2] == ("", "Storm\n\nword word word word wo…\n\nhttps://example.org/storm")
+
+
+def test_a_document_that_two_subscriptions_match_is_shown_once():
+    items = [Item("Storm", "Stay in.", "", name, "d1") for name in ("north", "severe")]
+    assert compose(items, Layout(1000, 100)) == ("Storm", "Stay in.\n\nSubscription: north, severe", 2)
+
+
+@pytest.mark.parametrize(
+    ("result", "text"),
+    [
+        ("Tea &amp; milk", "Tea & milk"),
+        ("1 < 2", "1 < 2"),
+        ("<a>1</a><x:b xmlns:x='urn:x'>2</x:b>", "a: 1\nb: 2"),
+        ("<empty/>", "<empty/>"),
+        ("<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>", "<!DOCTYPE a [<!ENTITY e 'x'>]><a>&e;</a>"),
+        pytest.param("<a>" * 5000 + "deep" + "</a>" * 5000, "a: deep", id="deep"),
+    ],
+)
+def test_results_are_readable(result, text):
+    assert readable(result) == text

@@ -1,0 +1,81 @@
+"""A real SMTP server on loopback."""
+
+from __future__ import annotations
+
+import asyncio
+import email
+import email.policy
+import re
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from aiosmtpd.smtp import SMTP, AuthResult
+
+
+class Mailbox:
+    """What the server accepted, and what it refuses."""
+
+    def __init__(self) -> None:
+        self.port = 0
+        self.mails = []
+        """Parsed messages; each has the attributes `recipients`, of its envelope, `text` and `raw`."""
+        self.logins = []
+        self.refuse_recipient = lambda address: None
+        self.refuse_mail = lambda mail: None
+        """Both return an SMTP reply, or None to accept."""
+
+    def url(self, credentials: str = "") -> str:
+        return f"mailto://{credentials}127.0.0.1:{self.port}?from=alerts@example.org"
+
+    def subjects(self) -> list[str]:
+        return [str(mail["Subject"]) for mail in self.mails]
+
+    def link(self, kind: str) -> str:
+        """The last link to confirm or unsubscribe."""
+        return re.findall(rf"http\S+/{kind}/\w+", "\n".join(mail.text for mail in self.mails))[-1]
+
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if reply := self.refuse_recipient(address):
+            return reply
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def handle_DATA(self, server, session, envelope):
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        mail.recipients, mail.raw = envelope.rcpt_tos, envelope.content
+        mail.text = mail.get_content().replace("\r\n", "\n").rstrip()
+        if reply := self.refuse_mail(mail):
+            return reply
+        self.mails.append(mail)
+        return "250 OK"
+
+    def authenticate(self, server, session, envelope, mechanism, login):
+        self.logins.append((login.login.decode(), login.password.decode()))
+        if login.password.startswith(b"wrong"):
+            return AuthResult(success=False, handled=False, message=f"535 5.7.8 {login.password.decode()} is refused")
+        return AuthResult(success=True)
+
+
+@contextmanager
+def mail_server() -> Iterator[Mailbox]:
+    """A server on a free port, in a thread of its own."""
+    mailbox, stop = Mailbox(), threading.Event()
+
+    def session() -> SMTP:
+        return SMTP(mailbox, hostname="localhost", authenticator=mailbox.authenticate, auth_require_tls=False)
+
+    async def serve(listening: socket.socket) -> None:
+        async with await asyncio.get_running_loop().create_server(session, sock=listening):
+            await asyncio.to_thread(stop.wait)
+
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        mailbox.port = listening.getsockname()[1]
+        thread = threading.Thread(target=asyncio.run, args=(serve(listening),))
+        thread.start()
+        try:
+            yield mailbox
+        finally:
+            stop.set()
+            thread.join()
