@@ -27,7 +27,9 @@ __all__ = ["Channel", "Outcome", "is_mail_address"]
 _PLACEHOLDER = "{recipient}"
 _PLACED = re.compile(r"\w+://[^/?]+(/[^?]*\{recipient\}.*|[^?]*\?(.*&)?to=[^&]*\{recipient\}.*)")
 # Neither has a character that separates targets or parts of a URL, or that routes mail (% and !).
-_ADDRESS = re.compile(r"\w[\w+'-]*(\.[\w+'-]+)*@([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]+", re.ASCII | re.IGNORECASE)
+_ADDRESS = re.compile(
+    r"\w[\w+'-]*(\.[\w+'-]+)*@([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*[a-z0-9]", re.ASCII | re.IGNORECASE
+)
 _NAME = re.compile(r"[+#@-]?\w[\w.-]{0,99}", re.ASCII)
 _SAMPLES = ("recipient", "+12025550123", "recipient@example.org")
 _MAIL_BYTES = 200_000
@@ -130,6 +132,13 @@ class Channel:
                 raise SettingsError("the recipient must be one mail address, such as ana@example.org")
             if not _NAME.fullmatch(recipient):
                 raise SettingsError("the recipient must be one name, number or mail address, without spaces")
+        elif recipient is not None and not self.is_smtp:
+            from apprise.utils.parse import is_email
+
+            # Apprise reads o'brien@example.org as a name, and the address brien@example.org.
+            parsed = is_email(recipient)  # type: ignore[no-untyped-call]
+            if not parsed or parsed["full_email"] != recipient:
+                raise SettingsError(f"the channel {self.name!r} cannot send to this recipient: Apprise misreads it")
         try:
             return self._plugin(recipient)
         except SettingsError as error:
