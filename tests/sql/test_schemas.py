@@ -73,7 +73,7 @@ def test_invalid_schemas(postgresql_store: Store, database: str) -> None:
 
 def test_serve_takes_the_schema(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     started: list[ServiceSettings] = []
-    monkeypatch.setattr("sardonyx.service.operations.server.run", lambda settings, _: started.append(settings))
+    monkeypatch.setattr("sardonyx.service.operations.server.run", lambda settings, *_: started.append(settings))
     (tmp_path / "service.yaml").write_text("store: postgresql:///shop\nschema: one\n")
     for flag in ((), ("--schema", "two")):
         assert CliRunner().invoke(main, ["serve", "--config", str(tmp_path / "service.yaml"), *flag]).exit_code == 0

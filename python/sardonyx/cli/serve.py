@@ -31,6 +31,7 @@ CONFIG = click.option(
     "--port", type=click.IntRange(0, 65535), help="The port to listen on; 0 takes a free one.  [default: 8484]"
 )
 @SCHEMA
+@click.option("--standby", is_flag=True, help="Wait while another process serves the PostgreSQL store, then take over.")
 def serve(
     data: Path | None,
     config: str | None,
@@ -38,6 +39,7 @@ def serve(
     feeds: tuple[str, ...],
     port: int | None,
     schema: str | None,
+    standby: bool,
 ) -> None:
     """Publish and subscribe over HTTP and in the browser, with one process and one folder.
 
@@ -63,7 +65,10 @@ def serve(
         def started(address: str, link: str) -> None:
             click.echo(f"Sardonyx listens at {address}\nSign in, once:  {link}\nStop it with Ctrl-C.")
 
-        run(settings, started)
+        def waiting(address: str, reason: str) -> None:
+            click.echo(f"Standing by at {address}: {reason}")
+
+        run(settings, started, waiting if standby else None)
 
 
 @click.command()

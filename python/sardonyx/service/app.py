@@ -18,6 +18,7 @@ from sardonyx.service.access.gate import Gate
 from sardonyx.service.access.head import Head
 from sardonyx.service.access.proxy import PublicUrl
 from sardonyx.service.api.shortcut import Shortcut
+from sardonyx.service.operations.standby import Inactive
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
 
@@ -33,10 +34,13 @@ def create_app(service: Service) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         await service.start()
-        tasks = []
+        tasks: list[asyncio.Task[Any]] = []
         if importlib.util.find_spec("sardonyx.service.sources"):
             sources = importlib.import_module("sardonyx.service.sources")
-            tasks.append(asyncio.create_task(sources.run(service)))
+            reading = asyncio.create_task(sources.run(service))
+            standing_down = asyncio.create_task(service.stood_down.wait())
+            standing_down.add_done_callback(lambda done: done.cancelled() or reading.cancel())
+            tasks += [reading, standing_down]
         try:
             yield
         finally:
@@ -63,6 +67,8 @@ def create_app(service: Service) -> FastAPI:
     if service.settings.public_url is not None:
         app.add_middleware(PublicUrl, url=service.settings.public_url)
         app.servers = [{"url": service.settings.public_url}]
+    if service.settings.is_postgresql:
+        app.add_middleware(Inactive, root_path=service.settings.root_path, is_active=lambda: not service.is_displaced)
     _complete_description(app)
     return app
 

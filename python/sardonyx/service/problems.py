@@ -26,6 +26,7 @@ from sardonyx.service.account import ForbiddenStreamError
 from sardonyx.service.publishing import BusyError
 from sardonyx.service.tenants.quotas import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
+from sardonyx.store.db.fence import DisplacedError
 
 __all__ = ["Problem", "ProblemDetails", "add_handlers", "documented", "of_letter", "problem_of"]
 
@@ -119,6 +120,8 @@ def problem_of(error: Exception) -> Problem:
             return Problem(429, error.kind, error.message, {"Retry-After": str(error.retry_after)})
         case ForbiddenStreamError():
             return Problem(403, "scope", error.message)
+        case DisplacedError():
+            return Problem(503, "not_active", error.message, {"Retry-After": "1"})
         case SardonyxError():
             known = (DocumentError, QuotaError, SubscriptionError, SettingsError, SubscriptionFileError)
             status = 404 if error.kind == "unknown_subscription" else 422 if isinstance(error, known) else 500

@@ -10,12 +10,12 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache, partial
 
 from sardonyx.broker import Broker
-from sardonyx.errors import SettingsError
 from sardonyx.model import Document
 from sardonyx.service.access.keys import Keys, read_key_file
 from sardonyx.service.account import Account
@@ -36,7 +36,9 @@ from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import match_waiting, notifications, suspension
+from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery.claim import Claim
+from sardonyx.store.delivery.lock import ServiceLock
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.maintenance import retention
@@ -73,8 +75,10 @@ class Service(Account):
     ('big',)
     """
 
-    def __init__(self, settings: ServiceSettings | None = None, clock: Clock | None = None) -> None:
-        """Open the store, or make it. Raises `SettingsError`."""
+    def __init__(
+        self, settings: ServiceSettings | None = None, clock: Clock | None = None, *, lock: ServiceLock | None = None
+    ) -> None:
+        """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
         self.settings = settings or ServiceSettings()
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
@@ -86,8 +90,9 @@ class Service(Account):
             url, schema, is_in_data_folder=is_own, notification_ids=self.settings.broker.notification_ids
         )
         self.store = store
+        self._claim = None if lock is None else Claim(store, self.settings.data, lock)
         # Recorded once it delivers or publishes: another process may be serving, with another rule.
-        self._has_new_rule = start_id_rule(store, records=False)
+        self._has_new_rule = start_id_rule(store, records=lock is not None)
         self._copies_bytes = _RESULT_COPIES_BYTES if limit is None and is_own else limit
         self._last_arrival = self.clock.now() - _TICK
         search.prepare(self.store)
@@ -128,14 +133,19 @@ class Service(Account):
         self.changing_endpoints: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         """By tenant's prefix: one's slow name server holds up no other."""
         self._counting = asyncio.Lock()
-        self._claim: Claim | None = None
-        self._is_displaced = False
+        self.stood_down = asyncio.Event()
+        """Set when delivery stops because another process has taken over."""
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
     def broker(self) -> Broker:
         """The subscriptions as they are now."""
         return self.population.broker
+
+    @property
+    def is_displaced(self) -> bool:
+        """Whether another process has taken over. From then on every write raises `SettingsError`."""
+        return self._claim is not None and self._claim.is_lost
 
     def account(self, tenant_id: str | None) -> Account | None:
         """The service as a tenant has it now; for None the service itself. None if there is no such tenant."""
@@ -151,15 +161,19 @@ class Service(Account):
         if self._claim is None:
             self._claim = Claim(self.store, self.settings.data)
             self._has_new_rule = start_id_rule(self.store, records=True)
+            if self.settings.is_postgresql:
+                # Another process may have served since they were loaded.
+                self.population.refresh()
+                self._publisher.between(self.joins.restore)
 
     async def keep_claim(self) -> None:
         """Stop delivering if another process took over, as it can after a restart of the database."""
-        if self._claim is not None and not self._is_displaced and not await asyncio.to_thread(self._claim.holds):
-            self._is_displaced = True
-            _logger.error(
-                "another process serves this store now; this one delivers nothing any more, and should be stopped"
-            )
-            await self.delivery.stop()
+        if self._claim is not None and not self.stood_down.is_set() and not await asyncio.to_thread(self._claim.holds):
+            self.stood_down.set()
+            _logger.error("another process serves this store now; this one publishes and delivers nothing any more")
+            self.log.close()
+            with suppress(DisplacedError):
+                await self.delivery.stop()
 
     async def start(self) -> None:
         """Begin to deliver. Raises `SettingsError` as `claim` does."""
@@ -175,7 +189,7 @@ class Service(Account):
             asyncio.create_task(_every(1, lambda: asyncio.to_thread(self._follow))),
             asyncio.create_task(_every(1, self.notices.report_suspensions)),
             asyncio.create_task(_every(5, self.match_waiting)),
-            asyncio.create_task(_every(5, self.keep_claim)),
+            asyncio.create_task(_every(1, self.keep_claim)),
             asyncio.create_task(_every(60, self.watch)),
             asyncio.create_task(_every(600, self.tidy)),
         ]
@@ -188,7 +202,8 @@ class Service(Account):
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for end in (self._publisher.close, self.delivery.stop, lambda: asyncio.to_thread(self.population.save)):
             try:
-                await end()
+                with suppress(DisplacedError):
+                    await end()
             except Exception:
                 _logger.exception("the service ends, and could not write everything; it is done at the next start")
         if self._claim is not None:
@@ -224,8 +239,8 @@ class Service(Account):
 
     def check(self) -> None:
         """Raise an error if no document can be published, or another process delivers."""
-        if self._is_displaced:
-            raise SettingsError("another process serves this store")
+        if self.is_displaced:
+            raise DisplacedError
         _ = self.store.version
         self._check_room()
 
@@ -332,7 +347,7 @@ class Service(Account):
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""
-        if self._is_displaced:
+        if self.is_displaced:
             return
         # A second count would take the first for one that was interrupted, and add the same matches again.
         async with self._counting:
@@ -366,6 +381,8 @@ async def _every(seconds: float, work: Callable[[], Awaitable[object]]) -> None:
         await asyncio.sleep(wait)
         try:
             await work()
+        except DisplacedError:
+            return
         except Exception as error:
             wait = max(seconds, min(2 * wait, _LONGEST_PAUSE_SECONDS))
             # A database may be away for a night: only the first time says where it happened.

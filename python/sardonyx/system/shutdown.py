@@ -10,7 +10,7 @@ import threading
 __all__ = ["end_within"]
 
 
-def end_within(seconds: float) -> None:
+def end_within(seconds: float, exit_code: int = 0) -> None:
     """End this process after some seconds, if it has not ended by itself, and say so.
 
     It is for processes that were told to stop, and that may be killed at any moment: threads that wait for a server
@@ -22,7 +22,7 @@ def end_within(seconds: float) -> None:
         logging.getLogger("sardonyx").warning(told)
         for stream in (sys.stdout, sys.stderr):
             stream.flush()
-        os._exit(0)
+        os._exit(exit_code)
 
     timer = threading.Timer(seconds, end)
     timer.daemon = True

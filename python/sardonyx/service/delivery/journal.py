@@ -11,6 +11,7 @@ from dataclasses import replace
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.store import Store
+from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery import endpoints
 from sardonyx.store.delivery.endpoints import Outcomes, Progress
 
@@ -81,6 +82,8 @@ class Journal:
             await asyncio.sleep(_WRITE_SECONDS)
             try:
                 await self.write()
+            except DisplacedError:
+                return
             except Exception:  # noqa: BLE001  it is tried again, and logged
                 _log.exception("delivery goes on, but how far it is cannot be written")
                 await asyncio.sleep(_REPAIR_SECONDS)

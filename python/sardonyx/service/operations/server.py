@@ -5,64 +5,51 @@ from __future__ import annotations
 import resource
 import socket
 import sys
-import time
 from collections.abc import Callable
+from functools import partial
 from types import FrameType
-from typing import Any
-
-import uvicorn
 
 from sardonyx.errors import SettingsError
+from sardonyx.profiles import Profile
+from sardonyx.service.access.keys import read_key_file
 from sardonyx.service.app import create_app
+from sardonyx.service.operations.listener import Listener, address_of
+from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.fence import DisplacedError
+from sardonyx.store.delivery.lock import ServiceLock
 from sardonyx.system.memory import tune_garbage_collector
 from sardonyx.system.shutdown import end_within
 
 __all__ = ["Server", "run"]
 
-_GRACE_SECONDS = 5
-"""Requests that are being answered have so long to end."""
 _END_SECONDS = 15
 """So long after it was told to stop, the process ends, also if the database does not answer."""
 _SWITCH_SECONDS = 0.0005
 """Threads hand over the interpreter so often; by default a request may wait ten times as long for it."""
-_KEEP_SECONDS = 30
-"""Longer than clients keep a connection: otherwise one may be closed at the moment when they use it again."""
 _FILES = 65_536
-_HEADER_SECONDS = 60.0
-"""A connection that has sent no whole request for so long is closed."""
 
 
-class Server(uvicorn.Server):
-    """A server that says when it is there, and ends event streams when it stops."""
+class Server(Listener):
+    """A server that says when it is there, ends event streams when it stops, and stops when it is displaced."""
 
-    def __init__(self, service: Service, on_start: Callable[[str], None]) -> None:
+    def __init__(
+        self, service: Service, on_start: Callable[[str], None], on_displaced: Callable[[], None] = lambda: None
+    ) -> None:
         """`on_start` gets the address."""
         proxies = service.settings.trusted_proxies
-        super().__init__(
-            uvicorn.Config(
-                create_app(service),
-                log_level="warning",
-                access_log=False,
-                server_header=False,
-                forwarded_allow_ips=None if proxies is None else [str(network) for network in proxies],
-                timeout_graceful_shutdown=_GRACE_SECONDS,
-                timeout_keep_alive=_KEEP_SECONDS,
-            )
-        )
+        allowed = None if proxies is None else [str(network) for network in proxies]
+        super().__init__(create_app(service), forwarded_allow_ips=allowed)
         self._service = service
-        self._on_start = on_start
-        self._idle: dict[Any, tuple[Any, float]] = {}
+        self._on_start, self._on_displaced = on_start, on_displaced
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
         await super().startup(sockets)
         self._service.channels.port = self.servers[0].sockets[0].getsockname()[1]
-        host, port = self.servers[0].sockets[0].getsockname()[:2]
-        host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104
-        self._on_start(f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}")
+        self._on_start(address_of(self.servers[0].sockets[0]))
 
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:
         """Begin to stop."""
@@ -71,22 +58,10 @@ class Server(uvicorn.Server):
 
     async def on_tick(self, counter: int) -> bool:
         """What is to be done ten times a second; True to stop."""
-        if counter % 10 == 0:
-            self._close_idle()
+        if self._service.is_displaced:
+            self._on_displaced()
+            return True
         return await super().on_tick(counter)
-
-    def _close_idle(self) -> None:
-        """Close connections whose next request does not come; uvicorn waits for its first line for ever."""
-        now = time.monotonic()
-        idle: dict[Any, tuple[Any, float]] = {}
-        for connection in list(self.server_state.connections):
-            cycle = getattr(connection, "cycle", None)
-            if cycle is None or cycle.response_complete:
-                last, since = self._idle.get(connection, (cycle, now))
-                idle[connection] = (cycle, since if last is cycle else now)
-                if now - idle[connection][1] > _HEADER_SECONDS:
-                    connection.transport.close()
-        self._idle = idle
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         """End event streams, finish requests, and close the service."""
@@ -109,23 +84,60 @@ def _allow_files() -> None:
             wanted //= 2
 
 
-def run(settings: ServiceSettings, on_start: Callable[[str, str], None]) -> None:
+def run(
+    settings: ServiceSettings, on_start: Callable[[str, str], None], on_wait: Callable[[str, str], None] | None = None
+) -> None:
     """Serve until the process is told to stop. `on_start` gets the address, and a link to sign in with, once.
 
-    Raises `SettingsError`, and `OSError` for an address that cannot be listened on.
+    With `on_wait` it is a standby: it waits while another process serves the store, and reports its address with each
+    new reason to wait. Raises `SettingsError`, also once another process has taken over, and `OSError` for an address
+    that cannot be listened on.
     """
+    if on_wait is not None and not settings.is_postgresql:
+        raise SettingsError(
+            "--standby needs a database that two processes can share: set `store` to a postgresql:// URL. "
+            "On SQLite, let a supervisor restart the service"
+        )
     _allow_files()
     family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
     with socket.create_server((settings.host, settings.port), family=family) as listening:
         try:
-            service = Service(settings)
+            service = _open(settings, listening, on_wait)
         except DATABASE_ERRORS as error:
             raise SettingsError(f"the store cannot be opened: {getattr(error, 'orig', error)}") from error
-        service.claim()
+        if service is None:
+            return
 
         def started(address: str) -> None:
             tune_garbage_collector()
             on_start(address, f"{settings.public_url or address}/sign-in?code={service.keys.sign_in_code()}")
 
         sys.setswitchinterval(_SWITCH_SECONDS)
-        Server(service, started).run([listening])
+        Server(service, started, partial(end_within, _END_SECONDS, exit_code=2)).run([listening])
+        if service.is_displaced:
+            raise DisplacedError("another process has taken the store over; start this one again with --standby")
+
+
+def _open(
+    settings: ServiceSettings, listening: socket.socket, on_wait: Callable[[str, str], None] | None
+) -> Service | None:
+    """The service, with its store claimed; None if a standby was told to stop."""
+    if not settings.is_postgresql:
+        service = Service(settings)
+        service.claim()
+        return service
+    # What `Service` would refuse must not come to light only at a takeover.
+    read_key_file(settings.data / "key")
+    for stream in settings.streams.values():
+        if stream.profile is not None:
+            Profile.load(stream.profile)
+    settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if on_wait is not None:
+        return stand_by(settings, listening, partial(on_wait, address_of(listening)))
+    lock = ServiceLock(settings.data, settings.store_url, settings.schema_name)
+    try:
+        lock.take()
+        return Service(settings, lock=lock)
+    except BaseException:
+        lock.release()
+        raise
