@@ -89,6 +89,8 @@ def test_what_would_fail_at_the_takeover_fails_at_the_start(database, tmp_path):
     with holding(database):
         with pytest.raises(SardonyxError, match="no-such-profile"):
             stand_by(streams={"s": {"profile": "no-such-profile"}})
+        with pytest.raises(SettingsError, match="broken"):
+            stand_by(channels={"broken": {"url": "no-such-service://127.0.0.1/{recipient}"}})
         sql(database, "UPDATE sardonyx_version SET version_num = '9999'")
         with pytest.raises(SettingsError, match="the store has the version 9999"):
             stand_by()

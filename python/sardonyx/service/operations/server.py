@@ -13,6 +13,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.access.keys import read_key_file
 from sardonyx.service.app import create_app
+from sardonyx.service.channels.channel import Channel
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
@@ -131,6 +132,8 @@ def _open(
     for stream in settings.streams.values():
         if stream.profile is not None:
             Profile.load(stream.profile)
+    for name, channel in settings.channels.items():
+        Channel(name, channel)
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     if on_wait is not None:
         return stand_by(settings, listening, partial(on_wait, address_of(listening)))
