@@ -26,6 +26,7 @@ from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
+from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived
 from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
@@ -117,7 +118,9 @@ class Publisher:
         if self._writer is not None:
             await self._writer
         await asyncio.to_thread(self.between, self._joins.save)
-        await asyncio.to_thread(self.between, lambda: self._tenant_joins.reload(self._tenant_joins.unsaved()))
+        # Without the claim, its state may lack what the active service has published.
+        if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
+            await asyncio.to_thread(self.between, lambda: self._tenant_joins.reload(self._tenant_joins.unsaved()))
         self._thread.shutdown()
 
     async def _write_all(self) -> None:

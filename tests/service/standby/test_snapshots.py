@@ -4,8 +4,9 @@ import asyncio
 
 import pytest
 
-from sardonyx import Subscription
+from sardonyx import Document, Subscription
 from tests.service.conftest import make
+from tests.service.tenants.conftest import Site
 from tests.service.test_joins import SHIPPED, order, ship
 from tests.support.databases import sql
 
@@ -53,6 +54,21 @@ def test_a_service_that_was_opened_earlier_does_not_spoil_it(database, serve, tm
         early.claim()
     asyncio.run(early.close())
     assert serve("second", ship("s1", "A")) == [("shipped",)]
+
+
+def test_a_script_beside_the_service_leaves_the_snapshots_of_tenants(database, tmp_path):
+    site = Site(tmp_path / "active", database)
+    with site.running:
+        operator = site.start()
+        site.tenant("acme").subscribe("shipped", SHIPPED, language="xscl")
+        operator.publish("shop", "o1", order("o1", "A").payload)
+        script = make(tmp_path / "script", store=database)
+        operator.publish("shop", "o2", order("o2", "B").payload)
+        asyncio.run(script.close())
+        successor = make(tmp_path / "successor", store=database)
+        published = asyncio.run(successor.publish(Document("s2", ship("s2", "B").payload, "shop")))
+        asyncio.run(successor.close())
+    assert published.subscriptions == ("@acme:shipped",)
 
 
 def test_a_snapshot_that_is_ahead_of_the_documents_is_dropped(database, serve, caplog):
