@@ -145,6 +145,8 @@ JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")
 
 def _notifications(table: pa.RecordBatch) -> list[Notification]:
     # Column by column: a row at a time takes several times as long, and there may be a hundred thousand.
+    if not table.num_rows:
+        return []
     documents = table["document_ids"]
     ids, ends = documents.values.to_pylist(), documents.offsets.to_pylist()
     columns = [table[name].to_pylist() for name in ("subscription_id", "notification_id")]

@@ -51,7 +51,9 @@ class Matches:
         self.results.update(other.results)
         for name in ("notifications", "letters", "derived"):
             if more := getattr(other, name):
-                setattr(self, name, [*getattr(self, name), *more])
+                own = getattr(self, name)
+                setattr(self, name, own := own if isinstance(own, list) else list(own))
+                own += more
 
 
 Matcher = Callable[[Sequence[Document]], Matches]

@@ -10,7 +10,7 @@ from typing import Any, TypeVar, overload
 import sqlalchemy as sa
 
 from sardonyx.store import tables
-from sardonyx.store.db.prefixes import is_prefixed
+from sardonyx.store.prefixes import is_prefixed
 
 __all__ = ["EVERYTHING", "NOTICES", "Scope", "Tenant", "prefix_in", "without_prefix"]
 

@@ -28,8 +28,8 @@ from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_tenants, is_in_force
-from sardonyx.store.db.prefixes import prefix_of
 from sardonyx.store.documents import LONGEST_NAME, is_storable
+from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular

@@ -24,7 +24,7 @@ from sqlalchemy import (
 )
 
 from sardonyx.model import in_utc
-from sardonyx.store.db.prefixes import has_prefix, prefix_of
+from sardonyx.store.prefixes import has_prefix, prefix_of
 
 __all__ = [
     "api_key",

@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sardonyx.model import Subscription
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
-from sardonyx.store.db.prefixes import has_prefix, is_prefixed, prefix_of
+from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant
 
 __all__ = ["Holdings", "Isolated", "delete", "delete_history", "save"]

@@ -1,4 +1,4 @@
-"""Tenants' joins. Each tenant has a broker of its own: its own state, watermark, budgets and derived streams.
+"""Tenants' joins. Each tenant has a `JoinEngine` of its own.
 
 One shared index of the joins' patterns says which tenants a document concerns, so the others cost nothing.
 """
@@ -12,18 +12,16 @@ from itertools import islice
 
 import pyarrow as pa
 
-from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.inputs import payloads
-from sardonyx.joins.session import JOIN_ERRORS
-from sardonyx.model import DeadLetter, Document, Subscription
-from sardonyx.service.tenants.admission import Extent, extent_of
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.tenants.admission import Extent
+from sardonyx.service.tenants.engine import JoinEngine
 from sardonyx.service.tenants.quotas import within
-from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
 from sardonyx.store.join_snapshots import Snapshot
-from sardonyx.store.matching import Matches
+from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.reading import history
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.tenants import Holdings, Isolated
@@ -37,41 +35,6 @@ _REPLAYED = 50
 _log = logging.getLogger("sardonyx")
 
 
-class _Engine:
-    """The joins of one tenant, and the readers of its derived streams. Streams have the tenant's names here."""
-
-    def __init__(self, owner: Owner) -> None:
-        assert owner.scope.tenant is not None
-        self.owner, self.tenant = owner, owner.scope.tenant
-        self.broker = Broker(owner.budget())
-        self.versions: dict[str, int] = {}
-        self.extents: dict[str, Extent] = {}
-        self.patterns: list[str] = []
-        """The ids of its rows in the shared index of patterns."""
-        self.state_bytes = 0
-
-    def update(self, rows: Sequence[Isolated]) -> bool:
-        """Hold exactly these subscriptions; returns whether that is a change."""
-        versions = {each.subscription.subscription_id: each.version for each in rows}
-        if versions == self.versions:
-            return False
-        self.broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
-        new = [
-            each.subscription for each in rows if self.versions.get(each.subscription.subscription_id) != each.version
-        ]
-        shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
-        for letter in self.broker.register_many(shown).refused:
-            _log.warning("a subscription is not matched: %s", letter)
-        self.versions = versions
-        self.extents = {name: extent for name in versions if (extent := extent_of(self.broker, name))}
-        return True
-
-    def longest(self, stream: str | None = None) -> list[str]:
-        """The join with the longest window, which holds the most; among those that read a stream, if one is given."""
-        readers = [name for name, each in self.extents.items() if stream is None or stream in each.reads]
-        return sorted(readers or self.extents, key=lambda name: self.extents[name].window_seconds)[-1:]
-
-
 class TenantJoins:
     """Its state outlives the process as snapshots in the store, and the documents since.
 
@@ -81,7 +44,8 @@ class TenantJoins:
     def __init__(self, store: Store, tenants: Tenants) -> None:
         self._tenants, self._store, settings = tenants, store, tenants.settings
         self._patterns = Broker(within(settings.broker, settings.quotas))
-        self._engines: dict[str, _Engine] = {}
+        self._match_patterns = BrokerMatcher(self._patterns)
+        self._engines: dict[str, JoinEngine] = {}
         self._unsaved: set[str] = set()
         self._unmeasured: set[str] = set()
         self._uncommitted: set[str] = set()
@@ -138,47 +102,36 @@ class TenantJoins:
                 del self._engines[prefix]
                 self._unsaved.add(prefix)
             return
-        engine = former if former is not None and former.owner is owner else _Engine(owner)
+        outdated = list(former.patterns) if former else []
+        engine = former if former is not None and former.owner is owner else JoinEngine(owner)
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
             engine.update(
                 [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version]
             )
-            engine.broker._load_state(former.broker._dump_state())
+            engine.load(former.dump())
         if engine.update(rows) or engine is not former:
-            self._patterns.unregister(former.patterns if former else ())
-            engine.patterns = self._add_patterns(engine, [each.subscription for each in rows])
+            self._patterns.unregister(outdated)
+            self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
             self._engines[prefix] = engine
             self._unsaved.add(prefix)
             self._unmeasured.add(prefix)
 
-    def _add_patterns(self, engine: _Engine, subscriptions: Sequence[Subscription]) -> list[str]:
-        joins = [each for each in subscriptions if each.subscription_id in engine.extents]
-        found = pa.record_batch(
-            _core.conditions(pa.Table.from_pylist(list(map(tabular.row_of, joins)), tabular.SCHEMA))
-        )
-        rows: list[dict[str, object]] = []
-        for join, condition in zip(joins, found.to_pylist(), strict=True):
-            fields = {name: condition[name] for name in ("namespaces", "ignore_namespaces")}
-            for stream in set(engine.extents[join.subscription_id].reads).intersection(engine.tenant.streams):
-                name = f"{engine.owner.scope.prefix}\n{len(rows)}"  # the target of `route_batch`
-                rows.append({"subscription_id": name, "query": condition["query"] or "/*", "stream": stream, **fields})
-        refused = self._patterns.index.register(pa.Table.from_pylist(rows, tabular.SCHEMA))
-        if refused:
-            self._patterns.index.register(
-                pa.Table.from_pylist([rows[at] | {"query": "/*"} for at, _, _ in refused], tabular.SCHEMA)
-            )
-        return [str(row["subscription_id"]) for row in rows]
+    def _register_patterns(self, rows: list[dict[str, object]]) -> None:
+        index = self._patterns.index
+        if refused := index.register(pa.Table.from_pylist(rows, tabular.SCHEMA)):  # larger than a query may be
+            index.register(pa.Table.from_pylist([rows[at] | {"query": "/*"} for at, _, _ in refused], tabular.SCHEMA))
 
     def _route(self, documents: Sequence[Document]) -> dict[str, list[int]]:
         """By prefix, the positions of the documents that a tenant's joins may have a use for."""
-        found: dict[str, list[int]] = {}
-        for part in payloads.many(documents, None, None).parts:
-            for table in map(pa.record_batch, self._patterns.index.route_batch(part.payloads, part.streams)):
-                for at, name in zip(table["document"].to_pylist(), table["subscription_id"].to_pylist(), strict=True):
-                    if name is not None:
-                        found.setdefault(prefix_in(name), []).append(part.start + at)
-        return {prefix: sorted(set(positions)) for prefix, positions in sorted(found.items())}
+        matches = self._match_patterns([replace(each, document_id=str(at)) for at, each in enumerate(documents)])
+        pairs = [(int(at), name) for at, names in matches.ids.items() for name in names]
+        pairs += [(int(each.document_id or 0), name) for each in matches.letters if (name := each.subscription_id)]
+        found: dict[str, set[int]] = {}
+        for at, name in pairs:
+            found.setdefault(prefix := prefix_in(name), set()).add(at)
+            self._engines[prefix].patterns[name].matched_bytes += len(documents[at].payload or b"")
+        return {prefix: sorted(positions) for prefix, positions in sorted(found.items())}
 
     def publish(self, documents: Sequence[Document], before_work: Callable[[dict[str, str]], None]) -> Matches:
         """Join new documents; `commit` or `repair` must follow. `before_work` is that of `FairMatcher`."""
@@ -189,25 +142,18 @@ class TenantJoins:
                 if self.due:
                     before_work(self.due)
                 self._uncommitted.add(prefix)
-                found.extend(self._publish(engine, [documents[at] for at in positions[start : start + _AT_A_TIME]]))
+                matches = engine.publish([documents[at] for at in positions[start : start + _AT_A_TIME]])
+                matches.letters = [self._strike(engine, each) for each in matches.letters]
+                found.extend(matches)
         return found
 
-    def _publish(self, engine: _Engine, documents: Sequence[Document]) -> Matches:
-        prefix, report = engine.owner.scope.prefix, engine.broker.publish_many(documents, threads=1)
-        # The shared index reports what is wrong with a document itself.
-        letters = [each for each in report.dead_letters if each.subscription_id or each.kind in JOIN_ERRORS]
-        streams = {each.document_id: each.stream for each in documents}
-        letters = [self._strike(engine, each, streams.get(each.document_id or "")) for each in letters]
-        derived = [replace(each, stream=f"{prefix}{each.stream}") for each in report.derived]
-        return Matches(notifications=report.notifications, letters=letters, derived=derived)
-
-    def _strike(self, engine: _Engine, letter: DeadLetter, stream: str | None) -> DeadLetter:
+    def _strike(self, engine: JoinEngine, letter: DeadLetter) -> DeadLetter:
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
         if quota is not None:
-            names = [letter.subscription_id] if letter.subscription_id else engine.longest(stream)
-            limit = getattr(engine.owner.quotas, quota)
-            self.due |= self._tenants.strikes.add(names, (stream, letter.document_id), quota, limit)
+            is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
+            names = [str(letter.subscription_id)] if is_named else engine.largest()
+            self.due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
             letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 
@@ -229,13 +175,14 @@ class TenantJoins:
         for prefix in prefixes:
             engine = self._engines[prefix]
             snapshot = join_snapshots.load(self._store, engine.tenant.tenant_id)
-            content = Broker(engine.broker.settings)._dump_state() if snapshot is None else snapshot.content
+            engine.clear()
+            if snapshot is None:
+                continue
             try:
-                engine.broker._load_state(content)
+                engine.load(snapshot.content)
             except SardonyxError as error:
                 _log.error("the joins of the tenant %s start empty: %s", engine.tenant.tenant_id, error)
-                continue
-            if snapshot is not None:
+            else:
                 after[prefix] = snapshot.document
                 self._unsaved.discard(prefix)
         if not after:
@@ -245,7 +192,7 @@ class TenantJoins:
         while some := list(islice(stored, _REPLAYED)):
             for prefix, positions in self._route([document for _, document in some]).items():
                 if prefix in after and (new := [some[at][1] for at in positions if some[at][0] > after[prefix]]):
-                    self._engines[prefix].broker.publish_many(new, threads=1)
+                    self._engines[prefix].publish(new)
                     self._unsaved.add(prefix)
             self._covered = max(self._covered, some[-1][0])
 
@@ -259,7 +206,7 @@ class TenantJoins:
         else:
             # Others may have stored documents, which a new join must not meet after a restart either.
             self._covered = max(self._covered, history.last_document(self._store))
-            join_snapshots.save(self._store, prefix[1:-1], Snapshot(self._covered, engine.broker._dump_state()))
+            join_snapshots.save(self._store, prefix[1:-1], Snapshot(self._covered, engine.dump()))
         self._unsaved.discard(prefix)
 
     def advance(self) -> None:
@@ -273,10 +220,10 @@ class TenantJoins:
         """Measure the state. If all tenants' together exceeds `broker.joins.state_bytes`, returns whom to suspend."""
         while self._unmeasured:
             if (engine := self._engines.get(self._unmeasured.pop())) is not None:
-                engine.state_bytes = engine.broker.stats()["join_state_bytes"]
+                engine.measure()
         limit = self._tenants.settings.broker.joins.state_bytes
         if self.state_bytes() <= limit:
             return {}
         largest = max(list(self._engines.values()), key=lambda each: each.state_bytes)
         reason = f"the service's memory for joins is full, and yours hold the most ({largest.state_bytes:,} bytes)"
-        return dict.fromkeys(largest.longest(), reason)
+        return dict.fromkeys(largest.largest(), reason)

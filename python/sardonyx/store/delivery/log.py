@@ -9,7 +9,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 from sardonyx.store.contents import as_records
-from sardonyx.store.db.prefixes import has_prefix, is_prefixed, prefix_of
+from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.records import StoredNotification
 
 _MANY_FOLLOWED = 300

@@ -1,0 +1,126 @@
+"""`JoinEngine`: the joins of one tenant, with their own state, watermark, budgets and derived streams."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.broker import Broker
+from sardonyx.joins.session import JoinSession, sharing
+from sardonyx.model import Document
+from sardonyx.service.tenants.admission import Extent, extent_of
+from sardonyx.service.tenants.registry import Owner
+from sardonyx.store.matching import Matches
+from sardonyx.store.tenants import Isolated
+from sardonyx.subscriptions import tabular
+
+__all__ = ["JoinEngine", "Pattern"]
+
+_log = logging.getLogger("sardonyx")
+
+
+@dataclass(slots=True)
+class Pattern:
+    """A filter that every document satisfies which some joins have a use for, in one shared stream."""
+
+    row: dict[str, Any]
+    """Its fields as a subscription, without the id."""
+    joins: list[str] = field(default_factory=list)
+    matched_bytes: int = 0
+    since: float = field(default_factory=time.monotonic)
+
+
+class JoinEngine:
+    """Takes and returns stored ids and streams. For one thread, except for reading its attributes and `measure`."""
+
+    def __init__(self, owner: Owner) -> None:
+        assert owner.scope.tenant is not None
+        self.owner, self.tenant = owner, owner.scope.tenant
+        self._broker = Broker(owner.budget())
+        self.clear()
+        self.versions: dict[str, int] = {}
+        """Its joins and the readers of its derived streams, with the version of each."""
+        self.extents: dict[str, Extent] = {}
+        self.patterns: dict[str, Pattern] = {}
+        """By an id that has the tenant's prefix."""
+        self.state_bytes = 0
+
+    def clear(self) -> None:
+        """Forget all documents."""
+        settings = self._broker.settings
+        self._session = JoinSession(settings.joins, settings.limits.cost_limit)
+
+    def dump(self) -> bytes:
+        """The state, for `load`."""
+        return self._session.state.save(self._broker.index)
+
+    def load(self, state: bytes) -> None:
+        """Continue with a state. Raises `IndexFormatError`."""
+        self._session.state.restore(self._broker.index, state)
+
+    def measure(self) -> None:
+        """Update `state_bytes`."""
+        self.state_bytes = self._session.state.stats()["join_state_bytes"]
+
+    def update(self, rows: Sequence[Isolated]) -> bool:
+        """Hold exactly these subscriptions; returns whether that is a change."""
+        versions = {each.subscription.subscription_id: each.version for each in rows}
+        if versions == self.versions:
+            return False
+        self._broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
+        new = (row for version, row, _ in rows if self.versions.get(row.subscription_id) != version)
+        shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
+        for letter in self._broker.register_many(shown).refused:
+            _log.warning("a subscription is not matched: %s", letter)
+        self.versions = versions
+        self.extents = {name: extent for name in versions if (extent := extent_of(self._broker, name))}
+        self.patterns = self._patterns(rows)
+        return True
+
+    def _patterns(self, rows: Sequence[Isolated]) -> dict[str, Pattern]:
+        joins = [each.subscription for each in rows if each.subscription.subscription_id in self.extents]
+        table = pa.Table.from_pylist(list(map(tabular.row_of, joins)), tabular.SCHEMA)
+        former = {str(each.row): each for each in self.patterns.values()}
+        found: dict[str, Pattern] = {}
+        for join, condition in zip(joins, pa.record_batch(_core.conditions(table)).to_pylist(), strict=True):
+            fields = {name: condition[name] for name in ("namespaces", "ignore_namespaces")}
+            for stream in set(self.extents[join.subscription_id].reads).intersection(self.tenant.streams):
+                row = {"query": condition["query"] or "/*", "stream": stream, **fields}
+                if (key := str(row)) not in found:
+                    found[key] = replace(former[key], joins=[]) if key in former else Pattern(row)
+                found[key].joins.append(join.subscription_id)
+        return {f"{self.owner.scope.prefix}{number}": each for number, each in enumerate(found.values())}
+
+    def largest(self) -> list[str]:
+        """The joins that hold the most, estimated by the bytes that their patterns match within their window.
+
+        Joins share state, so there are several if they have the same patterns and window.
+        """
+        held, now = dict.fromkeys(self.extents, 0.0), time.monotonic()
+        for pattern in self.patterns.values():
+            for name in pattern.joins:
+                share = min(1, self.extents[name].window_seconds / max(now - pattern.since, 1e-6))
+                held[name] += pattern.matched_bytes * share
+        ranks = {name: (size, self.extents[name].window_seconds) for name, size in held.items()}
+        most = max(ranks.values(), default=None)
+        return [name for name, rank in ranks.items() if rank == most]
+
+    def publish(self, documents: Sequence[Document]) -> Matches:
+        """Join documents, and match what the joins publish. What is wrong with a document itself is not reported."""
+        broker = self._broker
+        joined = self._session.publish(broker.index, documents, False, 1, datetime.now(UTC))
+        notifications, letters = list(joined.notifications), list(joined.dead_letters)
+        for shares, start, end in sharing(joined.origins):
+            some = joined.derived[start:end]
+            report, names = broker.match_batch(some, threads=1, shares=shares), [each.document_id for each in some]
+            notifications += report.notifications(names, [each.stream for each in some], broker.notification_ids)
+            letters += (each for each in report.dead_letters(names) if each.subscription_id is not None)
+        derived = [replace(each, stream=f"{self.owner.scope.prefix}{each.stream}") for each in joined.derived]
+        return Matches(notifications=notifications, letters=letters, derived=derived)
