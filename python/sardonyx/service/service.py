@@ -165,6 +165,8 @@ class Service(Account):
                 # Another process may have served since they were loaded.
                 self.population.refresh()
                 self._publisher.between(self.joins.restore)
+                self._follow_tenants(self.tenants.load(self.store))
+                self._publisher.between(lambda: self.tenant_joins.reload(()))
 
     async def keep_claim(self) -> None:
         """Stop delivering if another process took over, as it can after a restart of the database."""

@@ -12,7 +12,7 @@ from sardonyx.service.delivery import endpoints
 from sardonyx.service.tenants import management
 from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
-from tests.service.conftest import soon
+from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
 from tests.service.tenants.conftest import JOIN, User, on_both
 
@@ -146,6 +146,21 @@ def test_joins_continue_after_a_restart_and_a_change_of_quotas(site, ending, mon
     for n in range(3):
         operator.publish("shop", f"s{n}", f"<ship><sku>{n}</sku></ship>")
     assert (a.told("first"), a.told("second")) == (["s1", "s2"], ["s2"])
+
+
+@on_both
+def test_a_script_that_changes_a_join_loses_nothing_of_the_running_service(site, monkeypatch):
+    operator = site.start()
+    a = site.tenant("a")
+    a.subscribe("first", JOIN, language="xscl")
+    monkeypatch.setattr(site.service, "_follow_tenants", lambda *_: None)  # it crashes before it sees the change
+    monkeypatch.setattr(site.service.tenant_joins, "unsaved", list)
+    script = make(site.folder, store=site.store)
+    operator.publish("shop", "o", "<order><sku>1</sku></order>")
+    script.account("a").register(Subscription("second", JOIN, "xscl"))
+    asyncio.run(script.close())
+    site.start().publish("shop", "s", "<ship><sku>1</sku></ship>")
+    assert (a.told("first"), a.told("second")) == (["s"], [])
 
 
 def test_joins_forget_documents_that_were_not_stored(site, monkeypatch):

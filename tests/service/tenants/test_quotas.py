@@ -158,6 +158,16 @@ def test_an_endless_join_fills_only_its_tenants_state(site):
     assert "quotas.join_state_bytes (500,000)" in b.suspended()["endless"]
 
 
+def test_the_join_that_holds_the_most_is_suspended_whatever_its_window(site):
+    operator = site.start()
+    b = site.tenant("b", ["news", "shop"], join_state_bytes=500_000)
+    for name in ("greedy", "twin"):
+        b.subscribe(name, ENDLESS.replace("INF", "1 h"), language="xscl")
+    b.subscribe("modest", "news/n[id = 1]->o[id->a] JOIN{a = b, 7 d} news/never->s[id->b]", language="xscl")
+    fill(operator)
+    assert list(b.suspended()) == ["greedy", "twin"]
+
+
 def test_the_largest_holder_pays_when_all_tenants_together_hold_too_much(site):
     operator = site.start(broker={"joins": {"state_bytes": 1_000_000}})
     a, b = site.tenant("a"), site.tenant("b", ["news"], join_window_seconds=None)

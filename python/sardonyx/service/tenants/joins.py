@@ -88,6 +88,10 @@ class TenantJoins:
     def reload(self, prefixes: Iterable[str]) -> None:
         """Apply the stored subscriptions and quotas of some tenants. New joins have met no earlier document."""
         self.repair()
+        # A snapshot must cover what other processes have stored, or it could replace a better one of theirs.
+        if (last := history.last_document(self._store)) > self._covered:
+            self._replay(dict.fromkeys(self._engines, self._covered))
+            self._covered = max(self._covered, last)
         for prefix in prefixes:
             self._update(prefix, Holdings(self._store).isolated(prefix))
             if prefix in self._unsaved:
@@ -185,6 +189,10 @@ class TenantJoins:
             else:
                 after[prefix] = snapshot.document
                 self._unsaved.discard(prefix)
+        self._replay(after)
+
+    def _replay(self, after: Mapping[str, int]) -> None:
+        """Let each tenant's joins meet the stored documents after a number; what they found then is in the store."""
         if not after:
             return
         streams = {stream for prefix in after for stream in self._engines[prefix].tenant.streams}
@@ -204,8 +212,6 @@ class TenantJoins:
         if (engine := self._engines.get(prefix)) is None:
             join_snapshots.delete(self._store, prefix[1:-1])
         else:
-            # Others may have stored documents, which a new join must not meet after a restart either.
-            self._covered = max(self._covered, history.last_document(self._store))
             join_snapshots.save(self._store, prefix[1:-1], Snapshot(self._covered, engine.dump()))
         self._unsaved.discard(prefix)
 

@@ -66,8 +66,19 @@ class Tenants:
         self.strikes = Strikes(clock)
         self.changing = asyncio.Lock()
         self._owners: dict[str, Owner] = {}
-        for tenant in Holdings(store).tenants():
-            self.adopt(tenant)
+        self.load(store)
+
+    def load(self, store: Store) -> list[str]:
+        """Take note of the stored tenants; returns the prefixes of those that differ from before."""
+        stored = {each.tenant_id: each for each in Holdings(store).tenants()}
+        known = {name: owner.scope.tenant for name, owner in self._owners.items()}
+        changed = [name for name in stored | known if stored.get(name) != known.get(name)]
+        for name in changed:
+            if name in stored:
+                self.adopt(stored[name])
+            else:
+                self.forget(name)
+        return [Scope(Tenant(name)).prefix for name in changed]
 
     def __len__(self) -> int:
         return len(self._owners)

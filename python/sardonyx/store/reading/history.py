@@ -33,7 +33,9 @@ def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING
 
 def documents_after(store: Store, number: int, streams: Collection[str]) -> Iterator[tuple[int, Document]]:
     """The documents of some streams after a number, with their numbers, oldest first."""
-    query = tables.document.select().where(_document.stream.in_(streams)).order_by("number").limit(_PAGE_ROWS)
+    # Through the index on `stream`, each page would sort all that is left.
+    is_wanted = (_document.stream + "").in_(streams)
+    query = tables.document.select().where(is_wanted).order_by("number").limit(_PAGE_ROWS)
     while True:
         with store.reading() as connection:
             rows = connection.execute(query.where(_document.number > number)).all()
