@@ -48,6 +48,22 @@ class Browser:
         features = [{"name": "prefers-color-scheme", "value": theme}]
         self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": features})
 
+    def set_width(self, pixels: int | None) -> None:
+        """Emulate a phone's screen; None ends that."""
+        if pixels is None:
+            self.driver.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+        else:
+            screen = {"width": pixels, "height": 844, "deviceScaleFactor": 1, "mobile": False}
+            self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+
+    def cut_off(self) -> list[str]:
+        """What reaches beyond the window's right edge, except for source text, which scrolls."""
+        return self.driver.execute_script(
+            "return [...document.querySelectorAll('body *:not(.source *)')]"
+            ".filter(each => each.checkVisibility() && each.getBoundingClientRect().right > innerWidth + 1)"
+            ".map(each => each.outerHTML.slice(0, 100))"
+        )
+
     def find(self, selector: str) -> WebElement:
         """The first element, when it is there."""
         return WebDriverWait(self.driver, _WAIT_SECONDS).until(

@@ -25,6 +25,7 @@ def browser(_window: Browser) -> Browser:
     # The page of the test before may still ask a service that is gone.
     _window.open("about:blank")
     _window.set_theme("light")
+    _window.set_width(None)
     _window.errors()
     return _window
 

@@ -30,14 +30,14 @@ def test_every_page_and_form(streams, tmp_path, monkeypatch, repository):
                 assert response.status_code < 500, (method, path)
                 if method == "GET" and response.status_code == 200:
                     pages.add(path)
-    assert pages >= {"/", "/live", "/try", "/subscriptions", "/endpoints", "/dead-letters"}
+    assert pages >= {"/", "/live", "/try", "/subscriptions", "/endpoints", "/dead-letters", "/keys", "/tenants"}
 
 
 @pytest.mark.slow
 def test_the_first_page_shows_a_command_that_works(browser, tmp_path):
     with serving(tmp_path / "Ann's folder") as service:
         browser.open(service.sign_in)
-        browser.wait_for("Nothing has come yet")
+        browser.wait_for("No documents received yet")
         assert browser.errors() == []
         response = subprocess.check_output(browser.find("#publish-command").text, shell=True)
         assert json.loads(response)["document_id"] == "order-1"

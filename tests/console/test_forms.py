@@ -85,7 +85,7 @@ def test_a_subscription_keeps_its_stream_and_area_when_it_is_changed(browser: Te
     assert "<option selected>elsewhere</option>" in form
     assert ">47.65,9.48 10</textarea>" in form
     assert "Another name saves a copy" in form
-    assert "No document of the stream elsewhere has come yet" in form
+    assert "No document of the stream elsewhere has been received yet" in form
     browser.put("/v1/streams/more/documents/1", content=b"<event/>")
     assert "<option>more</option>" in browser.get("/live").text
 
@@ -267,7 +267,7 @@ def test_dead_letters_get_another_chance(browser: TestClient, service: Service) 
     assert service.document_number("alerts", "bad-3") is not None
     assert len(service.dead_letters()) == 2
     assert (
-        "0 documents published again"
+        "2 dead letters could not be resolved"
         in browser.post("/dead-letters", data={"kind": "not_well_formed", "do": "publish"}).text
     )
     browser.post("/dead-letters/1", data={"do": "discard"})

@@ -35,6 +35,7 @@ PAGES = {
     "endpoint": "/endpoints/press-desk",
     "dead-letters": "/dead-letters?kind=not_well_formed",
     "dead-letter": "/dead-letters/1",
+    "keys": "/keys",
     "problem": "/documents/999",
 }
 
@@ -86,6 +87,8 @@ def test_a_page_is_usable_for_everybody_in_light_and_dark(
         assert signed_in.faults("color-contrast" if theme == "dark" else None) == []
         if theme == "light" or name in ("overview", "try"):
             picture(f"{name}-dark" if theme == "dark" else name)
+    signed_in.set_width(390)
+    assert signed_in.cut_off() == []
     expected = ["404 (Not Found)"] if name == "problem" else []
     assert [error for error in signed_in.errors() if not any(known in error for known in expected)] == []
 
@@ -134,7 +137,7 @@ def test_the_live_view_pauses_and_goes_on(signed_in: Browser, service: Process) 
     alert = "<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'><note>{}</note></alert>"
     signed_in.find("#pause").click()
     publish(service, "alerts", "paused", alert.format("While it paused"))
-    signed_in.wait_for("Go on (1 new)", "#pause")
+    signed_in.wait_for("Resume (1 new)", "#pause")
     assert "While it paused" not in signed_in.find("#live").text
     signed_in.find("#pause").click()
     signed_in.wait_for("While it paused", "#live li:first-child")
@@ -146,7 +149,7 @@ def test_the_live_view_can_leave_out_what_nobody_asked_for(signed_in: Browser, s
     signed_in.find("input[name='matched']").click()
     signed_in.find(".filter button").click()
     signed_in.wait_for("1 subscription", "#live")
-    assert "nobody" not in signed_in.find("#live").text
+    assert "no match" not in signed_in.find("#live").text
     info = "<info><severity>{}</severity><event>{}</event></info>"
     alert = f"<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'>{info}</alert>"
     publish(service, "alerts", "minor", alert.format("Minor", "Drizzle"))
@@ -194,9 +197,11 @@ def test_a_subscription_is_made_with_the_keyboard_alone(signed_in: Browser, serv
     signed_in.wait_for("by keyboard", "h1")
 
 
-def test_a_browser_without_the_link_is_told_how_to_sign_in(browser: Browser, service: Process) -> None:
+def test_a_browser_without_the_link_signs_in_with_a_key(browser: Browser, service: Process) -> None:
     browser.open(service.url + "/healthz")
     browser.driver.delete_all_cookies()
     browser.open(service.url + "/subscriptions")
-    browser.wait_for("Open the link that sardonyx serve printed")
+    browser.wait_for("sardonyx serve prints one")
     assert browser.faults() == []
+    browser.find("#key").send_keys(service.headers["Authorization"].split()[1], Keys.ENTER)
+    browser.wait_for("Subscriptions", "h1")

@@ -110,6 +110,8 @@ def bad_requests(routes: list[Any]) -> Iterator[tuple[str, str, dict[str, Any]]]
 def test_bad_values_are_client_errors(tmp_path: Path, request: pytest.FixtureRequest, dialect: str) -> None:
     service = make(tmp_path, store=request.getfixturevalue("database") if dialect == "postgresql" else None)
     with client_of(service, raise_server_exceptions=False) as client:
+        # One of the requests revokes key 1.
+        client.headers["Authorization"] = f"Bearer {service.keys.make('second', ['admin'])}"
         failed = [
             f"{method} {url:.80} {options!s:.120}"
             for method, url, options in bad_requests(client.app.routes)

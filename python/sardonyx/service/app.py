@@ -13,7 +13,7 @@ from typing import Any
 from fastapi import FastAPI
 
 from sardonyx import __version__
-from sardonyx.service import api
+from sardonyx.service import api, console
 from sardonyx.service.access.gate import Gate
 from sardonyx.service.access.head import Head
 from sardonyx.service.access.proxy import PublicUrl
@@ -57,12 +57,10 @@ def create_app(service: Service) -> FastAPI:
     )  # fmt: skip
     # Of routers that are included FastAPI makes all routes again, while the first request waits.
     app.router.routes += api.routes(service)
-    if importlib.util.find_spec("sardonyx.service.console"):
-        console = importlib.import_module("sardonyx.service.console")
-        app.router.routes += console.routes(service)
+    app.router.routes += console.routes(service)
     add_handlers(app)
     app.add_middleware(Shortcut, service=service)
-    app.add_middleware(Gate, service=service, routes=app.router.routes)
+    app.add_middleware(Gate, service=service, routes=app.router.routes, refusal_page=console.refusal_page(service))
     app.add_middleware(Head)
     if service.settings.public_url is not None:
         app.add_middleware(PublicUrl, url=service.settings.public_url)

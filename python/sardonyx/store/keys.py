@@ -12,6 +12,10 @@ from sardonyx.store import Store, tables
 
 _key = tables.api_key.c
 
+NO_PARENT = 0
+"""The `parent` of a browser session that began with no API key, such as with the link printed at start-up."""
+SESSION_NAME = "a browser"
+
 
 @dataclass(frozen=True, slots=True)
 class Key:
@@ -27,6 +31,12 @@ class Key:
     """Whose it is; None: the operator's."""
     parent: int | None = None
     """For a browser session, the number of the key that it signed in with."""
+
+    @property
+    def is_session(self) -> bool:
+        """Whether it is a browser session. Those of earlier releases have no `parent`."""
+        is_earlier = self.name == SESSION_NAME and self.tenant is None and self.expires_at is not None
+        return self.parent is not None or is_earlier
 
     @property
     def is_counted(self) -> bool:
@@ -54,6 +64,8 @@ def insert(store: Store, **columns: Any) -> Key:
 
 def delete(store: Store, number: int) -> list[str]:
     """Delete a key and the browser sessions that began with it; returns their hashes."""
+    if number == NO_PARENT:
+        return []
     statement = sa.delete(tables.api_key).where((_key.number == number) | (_key.parent == number))
     with store.writing() as connection:
         return list(connection.scalars(statement.returning(_key.hash)))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING
@@ -11,8 +11,8 @@ from urllib.parse import parse_qs
 from starlette.convertors import PathConvertor, register_url_convertor
 from starlette.datastructures import Headers
 from starlette.exceptions import HTTPException
-from starlette.requests import ClientDisconnect
-from starlette.responses import HTMLResponse
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
 from starlette.routing import BaseRoute, Match
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -27,13 +27,9 @@ from sardonyx.service.problems import Problem, problem_of
 if TYPE_CHECKING:
     from sardonyx.service.service import Service
 
-__all__ = ["COOKIE", "Gate"]
+__all__ = ["COOKIE", "Gate", "require_own_page"]
 
 COOKIE = "sardonyx"
-_SIGN_IN = """<!doctype html><html lang="en"><meta charset="utf-8"><title>Sign in · Sardonyx</title>
-<meta name="viewport" content="width=device-width"><link rel="stylesheet" href="{root}/static/console.css">
-<main><h1>Sign in</h1><p>Open the link that <code>sardonyx serve</code> printed when it started. It works once. For
-another, press <b>Sign in with another browser</b> at the end of any page where you are signed in.</p></main></html>"""
 _PARSED_WEIGHT = 48
 """Parsed JSON takes up to 24 times the memory of its text, and may fill half of the budget."""
 
@@ -50,9 +46,16 @@ register_url_convertor("text", _AnyText())
 class Gate:
     """Lets through what has a key and is not too large; as ASGI middleware."""
 
-    def __init__(self, app: ASGIApp, service: Service, routes: Sequence[BaseRoute] = ()) -> None:
-        """`routes` are those of the application, in the order in which it tries them."""
+    def __init__(
+        self,
+        app: ASGIApp,
+        service: Service,
+        routes: Sequence[BaseRoute] = (),
+        refusal_page: Callable[[Request, Problem], Response] | None = None,
+    ) -> None:
+        """`routes` are the application's, in the order in which it tries them. Browsers get `refusal_page`."""
         self._app = app
+        self._refusal_page = refusal_page
         self._routes = routes
         self._service = service
         limits, document_bytes = service.settings.limits, service.settings.broker.limits.document_bytes
@@ -61,7 +64,6 @@ class Gate:
         # Escaping makes a document longer as a JSON line.
         self._batch = self._document._replace(size=2 * document_bytes)
         self._fields = BodyLimit(limits.body_bytes, "limits.body_bytes", _PARSED_WEIGHT)
-        self._sign_in = _SIGN_IN.format(root=service.settings.root_path)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check a request, and pass it on."""
@@ -84,14 +86,17 @@ class Gate:
                     send = partial(_end_turn, turn, send)
                 receive = await self._limited(routed, headers, receive, memory)
             except (HTTPException, ClientDisconnect, QuotaError) as error:
-                response = problem_of(error).response()
-                if response.status_code == 401 and "text/html" in headers.get("accept", ""):
-                    response = HTMLResponse(self._sign_in, 401, {"WWW-Authenticate": "Bearer"})
-                await response(scope, receive, send)
+                await self._refusal(routed, headers, problem_of(error))(scope, receive, send)
             else:
                 await self._app(scope, receive, send)
             finally:
                 memory.release()
+
+    def _refusal(self, scope: Scope, headers: dict[str, str], problem: Problem) -> Response:
+        is_page = problem.status_code == 401 or not scope["path"].startswith("/v1/")
+        if self._refusal_page is not None and is_page and "text/html" in headers.get("accept", ""):
+            return self._refusal_page(Request(scope), problem)
+        return problem.response()
 
     async def _limited(self, scope: Scope, headers: dict[str, str], receive: Receive, memory: Reservation) -> Receive:
         """The body as routes get it. Those that unpack it find `body_limit` and `memory` in `request.state`."""
@@ -122,20 +127,23 @@ class Gate:
         if not secret:
             cookies = (part.strip().partition("=") for part in headers.get("cookie", "").split(";"))
             secret = next((value for name, _, value in cookies if name == COOKIE), "")
-            if secret and method not in ("GET", "HEAD") and not _is_own_page(headers):
-                raise Problem(403, "foreign_page", "a page of another site sent this request")
+            if secret and method not in ("GET", "HEAD"):
+                require_own_page(headers)
         key = self._service.keys.find(secret) if secret else None
         account = None if key is None else self._service.account(key.tenant)
         if key is None or account is None:
             hint = "sign in with the link that `sardonyx serve` prints, or send `Authorization: Bearer KEY`"
             raise Problem(401, "no_key", hint, {"WWW-Authenticate": "Bearer"})
+        scope["state"]["signed_in"] = key  # for the page of a refusal
         if account.throttle is not None:
             account.throttle.admit()
             wanted = rule()
             if wanted == OPERATOR:
                 raise Problem(403, "scope", f"a tenant's key cannot be used for {method} {path}")
-        if not key.allows(wanted):
-            raise Problem(403, "scope", f"the key allows {', '.join(sorted(key.scopes))}; this needs {wanted}")
+        # The response to a form is a page, which shows stored data.
+        for each in (wanted,) if path.startswith("/v1/") else (wanted, "read"):
+            if not key.allows(each):
+                raise Problem(403, "scope", f"the key allows {', '.join(sorted(key.scopes))}; this needs {each}")
         if (feed := key.subscription_id) is not None and not _is_feed(scope, account.scope.shown(feed)):
             raise Problem(403, "scope", f"the key reads the feed of {account.scope.shown(feed)!r}, and nothing else")
 
@@ -172,9 +180,11 @@ def _is_feed(scope: Scope, subscription_id: str) -> bool:
     return scope["path"] == "/v1/feed.atom" and asked == [subscription_id]
 
 
-def _is_own_page(headers: dict[str, str]) -> bool:
-    """Whether a browser sent a request from a page of this service."""
-    site = headers.get("sec-fetch-site")
-    if site is not None:
-        return site in ("same-origin", "none")
-    return headers.get("origin", "").partition("://")[2] == headers.get("host")
+def require_own_page(headers: Mapping[str, str]) -> None:
+    """Raise `Problem` (403) unless a browser sent the request from a page of this service; guards against CSRF."""
+    if (site := headers.get("sec-fetch-site")) is not None:
+        is_own = site in ("same-origin", "none")
+    else:
+        is_own = headers.get("origin", "").partition("://")[2] == headers.get("host")
+    if not is_own:
+        raise Problem(403, "foreign_page", "a page of another site sent this request")

@@ -12,11 +12,12 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from sardonyx.errors import SettingsError
+from sardonyx.service.access.links import Grant, Links
 from sardonyx.service.clock import Clock
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.store import Store, keys
-from sardonyx.store.keys import Key
+from sardonyx.store.keys import NO_PARENT, SESSION_NAME, Key
 from sardonyx.system import durable
 
 __all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
@@ -24,12 +25,15 @@ __all__ = ["SCOPES", "Key", "Keys", "needed", "read_key_file"]
 SCOPES = {
     "publish": "publish documents",
     "subscribe": "change subscriptions and endpoints",
-    "read": "read everything but keys",
+    "read": "read everything but API keys",
     "admin": "do everything",
 }
 """What keys may allow."""
 
 _SESSION = timedelta(days=30)
+_SESSIONS = 100
+"""Sessions of one tenant, or of the operator; a further one ends the oldest."""
+_SUBSCRIBERS_PAGES = ("subscriptions", "feed-address", "remove-subscription", "endpoints")
 
 
 def needed(method: str, path: str) -> str | None:
@@ -38,12 +42,15 @@ def needed(method: str, path: str) -> str | None:
     >>> needed("PUT", "/v1/streams/alerts/documents/m1"), needed("DELETE", "/v1/keys/1"), needed("GET", "/healthz")
     ('publish', 'admin', None)
     """
-    if path in ("/healthz", "/readyz", "/sign-in") or path.startswith("/static/"):
+    if path in ("/healthz", "/readyz", "/sign-in", "/sign-out") or path.startswith("/static/"):
         return None
-    if path.startswith(("/v1/keys", "/v1/tenants")):
+    page = path[1:].partition("/")[0]
+    if path.startswith(("/v1/keys", "/v1/tenants")) or page in ("keys", "tenants"):
         return "admin"
-    if method in ("GET", "HEAD", "OPTIONS") or path in ("/v1/explain", "/v1/backtest"):
+    if method in ("GET", "HEAD", "OPTIONS") or path in ("/v1/explain", "/v1/backtest", "/try", "/another-browser"):
         return "read"
+    if page in _SUBSCRIBERS_PAGES:
+        return "subscribe"
     if path.startswith(("/v1/streams/", "/v1/dead-letters")):
         return "publish"
     return "subscribe" if path.startswith(("/v1/subscriptions", "/v1/endpoints", "/v1/feeds")) else "admin"
@@ -74,11 +81,13 @@ class Keys:
         self._clock = clock
         self._file = settings.data / "key"
         self._keys: dict[str, Key] = {}
+        self._by_number: dict[int, Key] = {}
+        self._sessions: dict[str | None, set[int]] = {}
         self._feed_keys: dict[str, set[int]] = {}
         self._tenant_keys: dict[str, dict[int, Key]] = {}
         self._until_purge = 0
-        self._codes: dict[str, Key | None] = {}
-        self._changing = threading.Lock()
+        self.links = Links(clock)
+        self._changing = threading.RLock()
         # Of two processes that start in a new folder, both must know the key that stays in the file.
         with durable.file_lock(settings.data / ".key.lock"):
             for digest, key in keys.valid(store, clock.now()).items():
@@ -89,7 +98,9 @@ class Keys:
                 self._file.write_text(self.make("the file of the data folder", ["admin"]) + "\n")
 
     def _cache(self, digest: str, key: Key) -> None:
-        self._keys[digest] = key
+        self._keys[digest] = self._by_number[key.number] = key
+        if key.parent is not None:
+            self._sessions.setdefault(key.tenant, set()).add(key.number)
         if key.tenant is not None:
             self._tenant_keys.setdefault(key.tenant, {})[key.number] = key
         if key.subscription_id is not None:
@@ -97,9 +108,14 @@ class Keys:
 
     def _evict(self, digest: str) -> None:
         key = self._keys.pop(digest, None)
-        if key is not None and key.tenant is not None:
+        if key is None:
+            return
+        del self._by_number[key.number]
+        if key.parent is not None:
+            self._sessions[key.tenant].remove(key.number)
+        if key.tenant is not None:
             del self._tenant_keys[key.tenant][key.number]
-        if key is not None and key.subscription_id is not None:
+        if key.subscription_id is not None:
             self._feed_keys[key.subscription_id].remove(key.number)
             if not self._feed_keys[key.subscription_id]:
                 del self._feed_keys[key.subscription_id]
@@ -176,8 +192,10 @@ class Keys:
 
     def remove_tenant(self, tenant: str, prefix: str) -> None:
         """Make a tenant's keys invalid, and those for the feeds of the subscriptions with its prefix."""
-        for key in self.of_tenant(tenant):
-            self.remove(key.number)
+        while found := self.of_tenant(tenant):  # a session may begin meanwhile
+            for key in found:
+                self.remove(key.number)
+        self.links.remove_tenant(tenant)
         for name in [name for name in list(self._feed_keys) if name.startswith(prefix)]:
             self.forget(name)
 
@@ -190,28 +208,44 @@ class Keys:
 
     def sign_in_code(self, key: Key | None = None) -> str:
         """A code with which a browser can sign in once, with the rights of a key; by default as the operator."""
-        code = secrets.token_urlsafe(24)
-        self._codes[code] = key
-        return code
+        return self.links.add(Grant(frozenset({"admin"}), None, None) if key is None else _grant_of(key))
+
+    def tenant_code(self, tenant: str, scopes: Iterable[str], issuer: Key) -> str:
+        """A code with which a browser can sign in once as a tenant. The session ends with the issuer's API key."""
+        key = self._by_number.get(issuer.parent or NO_PARENT) if issuer.is_session else issuer
+        return self.links.add(Grant(frozenset(scopes), tenant, key))
 
     def has_code(self, code: str) -> bool:
         """Whether a sign-in code is valid and unused."""
-        return code in self._codes
+        return self.links.find(code) is not None
 
     def sign_in(self, code: str) -> tuple[str, timedelta] | None:
-        """The secret of a new key for a browser, and how long it is valid; None for a code that is used or wrong."""
+        """The secret of a new session, and how long it is valid; None for a code that is used, expired or wrong."""
         with self._changing:
-            if code not in self._codes:
+            grant = self.links.take(code)
+            return None if grant is None else self._begin(grant)
+
+    def sign_in_with(self, key: Key) -> tuple[str, timedelta] | None:
+        """As `sign_in`, with the rights of a key; None if it is no longer valid, or a feed's."""
+        with self._changing:
+            return self._begin(_grant_of(key))
+
+    def _begin(self, grant: Grant) -> tuple[str, timedelta] | None:
+        now, key = self._clock.now(), grant.key
+        expiry, parent = now + _SESSION, NO_PARENT
+        if key is not None:
+            if key.number not in self._by_number or not self._is_valid(key) or key.subscription_id is not None:
                 return None
-            key = self._codes.pop(code)
-        expiry = self._clock.now() + _SESSION
-        if key is None:
-            return self.make("a browser", ["admin"], expiry), _SESSION
-        if key not in self._keys.values() or not self._is_valid(key):
-            return None
-        expiry = min(expiry, key.expires_at or expiry)
-        secret = self.make("a browser", key.scopes, expiry, tenant=key.tenant, parent=key.parent or key.number)
-        return secret, expiry - self._clock.now()
+            expiry = min(expiry, key.expires_at or expiry)
+            parent = (key.parent or NO_PARENT) if key.is_session else key.number
+        secret = self.make(SESSION_NAME, grant.scopes, expiry, tenant=grant.tenant, parent=parent)
+        for number in sorted(self._sessions[grant.tenant])[:-_SESSIONS]:
+            self.remove(number)
+        return secret, expiry - now
+
+
+def _grant_of(key: Key) -> Grant:
+    return Grant(key.scopes, key.tenant, key)
 
 
 def _hash(secret: str) -> str:

@@ -24,6 +24,8 @@ _ROUTES = {
         GET /healthz
         GET /readyz
         GET /sign-in
+        POST /sign-in
+        POST /sign-out
         GET /static/{name}
         GET /confirm/{token}
         POST /confirm/{token}
@@ -36,7 +38,14 @@ _ROUTES = {
         GET /v1/tenants/{tenant_id}
         PUT /v1/tenants/{tenant_id}
         DELETE /v1/tenants/{tenant_id}
+        POST /v1/tenants/{tenant_id}/sign-in-links
         POST /samples
+        GET /tenants
+        POST /tenants
+        GET /tenants/{tenant_id}
+        POST /tenants/{tenant_id}
+        POST /tenants/{tenant_id}/remove
+        POST /tenants/{tenant_id}/sign-in-link
     """,
     "publish": """
         PUT /v1/streams/{stream}/documents/{document_id:path}
@@ -68,6 +77,7 @@ _ROUTES = {
         GET /documents/{number}/payload
         GET /streams/{stream}/documents/{document_id:path}
         GET /try
+        POST /try
         GET /subscriptions
         GET /subscriptions/{subscription_id:text}
         GET /endpoints
@@ -75,6 +85,8 @@ _ROUTES = {
         GET /dead-letters
         GET /dead-letters/{number}
         GET /dead-letters/{number}/payload
+        GET /tenant
+        POST /another-browser
         GET /favicon.ico
         GET /{path:path}
     """,
@@ -90,7 +102,7 @@ _ROUTES = {
         POST /v1/endpoints/{endpoint_id}/confirmation
         POST /v1/endpoints/{endpoint_id}/pause
         POST /v1/endpoints/{endpoint_id}/resume
-        POST /try
+        POST /subscriptions/{subscription_id:text}
         POST /feed-address/{subscription_id:text}
         POST /remove-subscription/{subscription_id:text}
         POST /endpoints
@@ -107,7 +119,9 @@ _ROUTES = {
         GET /v1/keys
         POST /v1/keys
         DELETE /v1/keys/{number}
-        POST /another-browser
+        GET /keys
+        POST /keys
+        POST /keys/{number}/revoke
     """,
 }
 

@@ -2,16 +2,45 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from datetime import datetime
+from typing import Annotated, Any, Literal
 from urllib.parse import urlencode
 
 from fastapi import APIRouter, Query, Request, Response
+from pydantic import Field
 
+from sardonyx.service.access.links import LINK_LIFETIME
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.api.models import FeedFields, KeyFields, KeyState, NewFeed, NewKey, Number
+from sardonyx.service.account import Account
+from sardonyx.service.api.models import FeedFields, KeyFields, KeyState, Model, NewFeed, NewKey, Number
 from sardonyx.service.problems import Problem, documented
 
-__all__ = ["router"]
+__all__ = ["LinkFields", "router", "sign_in_link"]
+
+
+class LinkFields(Model):
+    """A sign-in link to be created."""
+
+    scopes: list[Literal["subscribe", "read", "admin"]] = Field(
+        default=["subscribe"], min_length=1, description="What the session may do; by default `subscribe`."
+    )
+
+
+class NewLink(Model):
+    """A one-time link to the console."""
+
+    url: str = Field(description="Whoever opens it first is signed in.")
+    expires_at: datetime = Field(description="When it expires, unless the service restarts earlier.")
+
+
+async def sign_in_link(account: Account, request: Request, tenant_id: str, fields: LinkFields) -> NewLink:
+    """Create a tenant's sign-in link for the operator. Raises `Problem` (404)."""
+    async with account.service.tenants.changing:  # a link must not outlive a removal that is under way
+        if account.tenant_id is not None or account.service.tenants.get(tenant_id) is None:
+            raise Problem(404, "unknown_tenant", f"there is no tenant {tenant_id!r}")
+        expiry = account.clock.now() + LINK_LIFETIME
+        code = account.service.keys.tenant_code(tenant_id, fields.scopes, request.state.key)
+    return NewLink(url=f"{request.base_url}sign-in?code={code}", expires_at=expiry)
 
 
 def router() -> APIRouter:
@@ -40,6 +69,11 @@ def router() -> APIRouter:
         """Revoke an API key."""
         if not account.revoke_key(number):
             raise Problem(404, "unknown_key", f"there is no key {number}")
+
+    @routes.post("/tenants/{tenant_id}/sign-in-links", status_code=201, responses=documented(404))
+    async def make_link(account: Caller, request: Request, tenant_id: str, fields: LinkFields) -> NewLink:
+        """Create a one-time link that signs a browser in as a tenant. Revoking the calling key ends that session."""
+        return await sign_in_link(account, request, tenant_id, fields)
 
     @routes.post("/feeds", status_code=201, response_model=NewFeed, responses=documented(404))
     def make_feed(account: Caller, request: Request, fields: FeedFields) -> Any:

@@ -5,18 +5,38 @@ Pages are made on the server and can be read without JavaScript. With it they an
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
+from fastapi import Request, Response
 from starlette.routing import BaseRoute
 
-from sardonyx.service.console import browsers, consent, dead_letters, documents, endpoints, subscriptions, trial
+from sardonyx.service.console import (
+    consent,
+    dead_letters,
+    documents,
+    endpoints,
+    keys,
+    sessions,
+    subscriptions,
+    tenants,
+    trial,
+)
 from sardonyx.service.console.rendering import Pages, not_found, static_files
+from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
 
-__all__ = ["routes"]
+__all__ = ["refusal_page", "routes"]
+
+
+def refusal_page(service: Service) -> Callable[[Request, Problem], Response]:
+    """Renders the gate's refusals for browsers."""
+    return partial(sessions.refusal_page, Pages(service))
 
 
 def routes(service: Service) -> list[BaseRoute]:
     """All pages, and the files that they need."""
     pages = Pages(service)
-    parts = [part.router(service, pages) for part in (documents, subscriptions, browsers, consent)]
-    parts += [part.router(pages) for part in (trial, endpoints, dead_letters)]
+    parts = [part.router(service, pages) for part in (documents, subscriptions, sessions, tenants, consent)]
+    parts += [part.router(pages) for part in (trial, endpoints, dead_letters, keys)]
     return [route for part in (*parts, static_files(), not_found(pages)) for route in part.routes]

@@ -3,37 +3,73 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from typing import Annotated
 
 from fastapi import APIRouter, Form, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
+from sardonyx.errors import InvalidFieldError
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.account import Account
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
-from sardonyx.store.records import Published
+from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.store.records import Published, StoredLetter
 
 __all__ = ["router"]
 
 _ROWS = 50
 _AT_ONCE = 1000
-"""Dead letters that one click publishes again."""
+"""Dead letters that one click retries."""
 _EDITABLE = 200_000
 """Characters of a document that can be corrected in the browser."""
 
 Text = Annotated[str, Form()]
 
 
+@dataclass(slots=True)
+class _Outcome:
+    """What came of retrying several dead letters."""
+
+    published: int = 0
+    decided: int = 0
+    failed: int = 0
+    reason: str = ""
+    """Why the last one failed."""
+
+
+async def _retry_all(account: Account, letters: list[StoredLetter]) -> _Outcome:
+    """Oldest first, so that notifications keep the order of their documents."""
+    outcome, waiting = _Outcome(), [each for each in letters if each.has_payload or each.can_retry]
+    while waiting:
+        letter = waiting.pop()
+        try:
+            answer = await account.replay(letter.number)
+        except ThrottledError as error:
+            outcome.failed, outcome.reason = outcome.failed + 1 + len(waiting), str(error)
+            break
+        except InvalidFieldError as error:
+            outcome.failed, outcome.reason = outcome.failed + 1, str(error)
+            continue
+        if answer is None or answer.refused is not None:
+            outcome.failed += 1
+            outcome.reason = answer.refused.message if answer and answer.refused else "its document is no longer stored"
+        elif letter.has_payload:
+            outcome.published += 1
+        else:
+            outcome.decided += 1
+    return outcome
+
+
 def router(pages: Pages) -> APIRouter:
     """The routes of dead letters."""
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
-    @routes.get("/dead-letters")
-    def every(
-        account: Caller, request: Request, kind: str = "", before: int | None = None, published: int | None = None
+    def listing(
+        account: Account, request: Request, kind: str, before: int | None = None, outcome: _Outcome | None = None
     ) -> Response:
         found = account.dead_letters(kind=kind or None, before=before, limit=_ROWS + 1)
         return pages(
@@ -43,28 +79,34 @@ def router(pages: Pages) -> APIRouter:
             letters=found[:_ROWS],
             has_more=len(found) > _ROWS,
             kind=kind,
-            published=published,
+            outcome=outcome,
         )
 
+    @routes.get("/dead-letters")
+    def every(account: Caller, request: Request, kind: str = "", before: int | None = None) -> Response:
+        return listing(account, request, kind, before)
+
     @routes.post("/dead-letters")
-    async def all_of_a_kind(account: Caller, kind: Text, do: Text) -> Response:
-        """Publish the documents of one kind again, or discard the letters; the newest thousand."""
-        published = 0
+    async def all_of_a_kind(account: Caller, request: Request, kind: Text, do: Text) -> Response:
+        """Retry or discard the newest thousand letters of one kind."""
         letters = await asyncio.to_thread(account.dead_letters, kind=kind, limit=_AT_ONCE)
-        for letter in letters:
-            if do == "discard":
+        if do == "discard":
+            for letter in letters:
                 await asyncio.to_thread(account.discard, letter.number)
-            elif letter.has_payload:
-                answer = await account.replay(letter.number)
-                published += answer is not None and answer.refused is None
-        return RedirectResponse(place("dead-letters", published=None if do == "discard" else published), 303)
+            return RedirectResponse("/dead-letters", 303)
+        outcome = await _retry_all(account, letters)
+        return await asyncio.to_thread(listing, account, request, "", None, outcome)
 
     def one(
-        account: Account, request: Request, number: int, refused: DeadLetter | None = None, corrected: str = ""
+        account: Account,
+        request: Request,
+        number: int,
+        refused: DeadLetter | InvalidFieldError | None = None,
+        corrected: str = "",
     ) -> Response:
         letter = account.dead_letter(number)
         if letter is None:
-            raise HTTPException(404, f"there is no dead letter {number}; it may have been published again")
+            raise HTTPException(404, f"there is no dead letter {number}; it may have been retried or discarded")
         known = account.dead_letter_payload(number)
         text = "" if known is None else as_text(known[2])
         shown, left_out = lines(text, _fault(text, letter.line, letter.column))
@@ -108,7 +150,10 @@ def router(pages: Pages) -> APIRouter:
             await asyncio.to_thread(account.discard, number)
             return RedirectResponse("/dead-letters", 303)
         text = text.replace("\r\n", "\n") if do == "correct" else ""
-        answer = await (correct(account, number, text) if text else account.replay(number))
+        try:
+            answer = await (correct(account, number, text) if text else account.replay(number))
+        except InvalidFieldError as error:
+            return await asyncio.to_thread(one, account, request, number, error, text)
         if answer is None:
             raise HTTPException(404, f"the dead letter {number} holds no document")
         if answer.refused is not None:

@@ -70,8 +70,9 @@ def router(service: Service, pages: Pages) -> APIRouter:
             has_more=len(sources) > _SHOWN,
             documents=newest(account, 8),
             endpoints=account.endpoints(only_unhealthy=True, limit=5),
+            suspended=account.subscriptions(only_suspended=True, limit=6),
             delivery=account.delivery_totals(),
-            unrecognised={name: each for name, each in service.intake.unrecognised.items() if account.profile(name)},
+            unrecognised={} if account.tenant_id else dict(service.intake.unrecognised),
             streams=account.streams,
             publish_command=None if account.tenant_id else _publish_command(service, request),
         )
@@ -129,7 +130,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 if not request.state.is_authorized():
                     return
                 if len(found) == _SHOWN:
-                    yield "data: <li class='soft'>More came than can be shown; here are the newest.</li>\n\n"
+                    yield "data: <li class='soft'>More were received than can be shown; here are the newest.</li>\n\n"
                 await asyncio.to_thread(pages.load_titles, found)
                 for document in reversed(found):
                     text = pages.part("live-document.html", document=document, is_new=True)

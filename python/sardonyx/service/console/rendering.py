@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import os
 from collections.abc import Callable, Coroutine, Iterable
@@ -12,19 +11,20 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from fastapi import APIRouter, HTTPException, Request
+from fastapi import APIRouter, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import HTMLResponse, Response
 from fastapi.routing import APIRoute
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup, escape
+from starlette.exceptions import HTTPException
 from starlette.routing import Match
 from starlette.types import Scope
 
 from sardonyx import __version__
 from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
-from sardonyx.service.problems import problem_of
+from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.quotas import ThrottledError
 from sardonyx.store.db.failures import VALUE_ERRORS
@@ -39,6 +39,7 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "same-origin",
 }
+_PAGE_HEADERS = {**HEADERS, "Cache-Control": "no-store"}
 _ROOM = 160
 """Characters of a query in a list."""
 _STATIC = Path(__file__).parent / "static"
@@ -125,6 +126,7 @@ class Pages:
 
     def __init__(self, service: Service) -> None:
         self.titles = Titles(service)
+        self._tenants = service.tenants
         self._templates = Environment(
             loader=PackageLoader("sardonyx.service.console"),
             autoescape=True,
@@ -146,14 +148,33 @@ class Pages:
         return self._templates.get_template(template).render(values)
 
     def __call__(self, request: Request, template: str, *, status: int = 200, **values: Any) -> HTMLResponse:
-        """A whole page."""
-        text = self.part(
+        """A whole page, for the request's key. Templates ask `can(scope)` before they offer an action."""
+        key, account = getattr(request.state, "signed_in", None), getattr(request.state, "account", None)
+        has_count = account is not None and template != "problem.html"  # which is also rendered on the event loop
+        return self.public(
             template,
-            here=request.scope["path"].split("/")[1],
-            subscription_count=request.state.account.subscription_count(),
+            status=status,
+            key=key,
+            tenant=None if key is None else key.tenant,
+            can=lambda scope: key is not None and key.allows(scope),
+            has_tenants=key is not None and key.tenant is None and len(self._tenants) > 0,
+            is_only_here=is_only_here(request),
+            here=request.scope["path"][1:].partition("/")[0],
+            subscription_count=request.state.account.subscription_count() if has_count else None,
             **values,
         )
-        return HTMLResponse(text, status, HEADERS)
+
+    def public(self, template: str, *, status: int = 200, **values: Any) -> HTMLResponse:
+        """A whole page that needs no key."""
+        # Not stored: pages show secrets, and must be gone after signing out.
+        return HTMLResponse(self.part(template, **{"key": None, **values}), status, _PAGE_HEADERS)
+
+    def problem(self, request: Request, problem: Problem) -> HTMLResponse:
+        """The page of a refused request. It reads nothing from the store."""
+        status = problem.status_code
+        response = self(request, "problem.html", status=status, code=status, reason=problem.detail)
+        response.headers.update({**(problem.headers or {}), "HX-Reselect": ".problem"})
+        return response
 
     def load_titles(self, documents: Iterable[StoredDocument]) -> None:
         """Read the titles of documents that a page is about to show."""
@@ -177,7 +198,7 @@ def not_found(pages: Pages) -> APIRouter:
 
     @routes.get("/{path:path}")
     def nowhere(request: Request, path: str) -> Response:
-        return pages(request, "problem.html", status=404, reason=f"there is no page /{path}")
+        return pages.problem(request, Problem(404, "http", f"there is no page /{path}"))
 
     return routes
 
@@ -212,18 +233,16 @@ def route_class(pages: Pages) -> type[APIRoute]:
             async def answer(request: Request) -> Response:
                 try:
                     return await handle(request)
-                except HTTPException as error:
-                    status, reason = error.status_code, error.detail
                 except RequestValidationError as error:
                     fault = error.errors()[0]
-                    reason = f"{fault['loc'][-1]} is {fault.get('input')!r}: {fault['msg']}"
-                    status = 422
+                    problem = Problem(422, "http", f"{fault['loc'][-1]} is {fault.get('input')!r}: {fault['msg']}")
+                except (HTTPException, ThrottledError) as error:
+                    problem = problem_of(error)
                 except SardonyxError as error:
-                    status, reason = 429 if isinstance(error, ThrottledError) else 422, str(error)
+                    problem = Problem(422, error.kind, str(error))
                 except VALUE_ERRORS as error:
                     problem = problem_of(error)
-                    status, reason = problem.status_code, problem.detail
-                return await asyncio.to_thread(pages, request, "problem.html", status=status, reason=reason)
+                return pages.problem(request, problem)
 
             return answer
 

@@ -2,25 +2,57 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from urllib.parse import urlencode
 
 from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
-from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.errors import SardonyxError, UnknownSubscriptionError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import why_none
-from sardonyx.service.console.rendering import Pages, is_only_here, route_class
+from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.store.reading.matches import Matches, matches_of
+from sardonyx.store.records import Backtest, StoredSubscription
 
 __all__ = ["router"]
 
 _ROWS = 50
+
+
+def _known(account: Account, subscription_id: str) -> StoredSubscription:
+    if (known := account.subscription(subscription_id)) is None:
+        raise HTTPException(404, f"there is no subscription {subscription_id!r}")
+    return known
+
+
+def _with_matches(account: Account, found: list[StoredSubscription]) -> list[tuple[StoredSubscription, Matches]]:
+    matches = matches_of(account, (each.number for each in found))
+    return [(each, matches.get(each.number, Matches(each.match_count, each.last_matched_at))) for each in found]
+
+
+def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
+    """Whether a reported silence lasts. The notice of a suspension sets `silence_told_at` too."""
+    told = known.silence_told_at
+    return told is not None and known.suspended_at is None and (matches.last_at or told) <= told
+
+
+def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | None, str | None]:
+    """A backtest with its hint. The page must open without, so that a costly subscription can be removed."""
+    if known.subscription.language == "xscl" or known.suspended_at is not None:
+        return None, None
+    try:
+        backtest = account.backtest(known.subscription, area=known.area, payloads=False)
+        return backtest, why_none(account, known.subscription, known.area, backtest)
+    except ThrottledError as error:
+        return None, f"No backtest: {error}"
 
 
 def router(service: Service, pages: Pages) -> APIRouter:
@@ -28,12 +60,18 @@ def router(service: Service, pages: Pages) -> APIRouter:
     routes = APIRouter(route_class=route_class(pages), include_in_schema=False)
 
     @routes.get("/subscriptions")
-    def search(account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0) -> Response:
-        found = account.subscriptions(q.strip(), stream=stream or None, after=after, limit=_ROWS + 1)
+    def search(
+        account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False
+    ) -> Response:
+        found = account.subscriptions(
+            q.strip(), stream=stream or None, after=after, limit=_ROWS + 1, only_suspended=suspended
+        )
         return pages(
             request,
             "subscriptions.html",
-            found=found[:_ROWS],
+            found=_with_matches(account, found[:_ROWS]),
+            suspended=suspended,
+            is_silent=_is_silent,
             has_more=len(found) > _ROWS,
             q=q,
             stream=stream,
@@ -45,36 +83,52 @@ def router(service: Service, pages: Pages) -> APIRouter:
     def look(account: Caller, request: Request, subscription_id: str) -> Response:
         return one(account, request, subscription_id)
 
-    def one(account: Account, request: Request, subscription_id: str, feed: str | None = None) -> Response:
-        known = account.subscription(subscription_id)
-        if known is None:
-            raise HTTPException(404, f"there is no subscription {subscription_id!r}")
+    def one(
+        account: Account,
+        request: Request,
+        subscription_id: str,
+        feed: str | None = None,
+        error: SardonyxError | None = None,
+    ) -> Response:
+        ((known, matches),) = _with_matches(account, [_known(account, subscription_id)])
         told = account.newest_matches(subscription_id, 20)
         documents = {each.number: each for each in account.documents(numbers=[each.document for each in told])}
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
-        is_join = known.subscription.language == "xscl"
         is_shared = account is service and subscription_id in service.broker
         holder = service.broker if is_shared else broker_of(account, known.subscription)
-        backtest = None if is_join else account.backtest(known.subscription, area=known.area, payloads=False)
+        backtest, hint = _backtest(account, known)
         return pages(
             request,
             "subscription.html",
+            status=200 if error is None else 422,
             known=known,
+            matches=matches,
+            is_silent=_is_silent,
             told=[(each, documents.get(each.document or 0)) for each in told],
             backtest=backtest,
-            hint=None if backtest is None else why_none(account, known.subscription, known.area, backtest),
+            hint=hint,
             cautions=cautions(holder, subscription_id),
             drawing=drawn([("subscription", area)]),
             feed=feed,
-            is_only_here=is_only_here(request),
+            error=error,
         )
+
+    @routes.post("/subscriptions/{subscription_id:text}")
+    def resume(account: Caller, request: Request, subscription_id: str) -> Response:
+        """Register the subscription again as it is, which ends a suspension."""
+        known = _known(account, subscription_id)
+        delay = None if known.delay_seconds is None else timedelta(seconds=known.delay_seconds)
+        try:
+            account.register(known.subscription, known.wishes, delay, may_publish=request.state.key.allows("publish"))
+        except SardonyxError as error:
+            return one(account, request, subscription_id, error=error)
+        return RedirectResponse(place("subscriptions", subscription_id), 303)
 
     @routes.post("/feed-address/{subscription_id:text}")
     def feed_address(account: Caller, request: Request, subscription_id: str) -> Response:
         """The address of the subscription's own feed, with a key that can only read."""
-        if account.subscription(subscription_id) is None:
-            raise HTTPException(404, f"there is no subscription {subscription_id!r}")
+        _known(account, subscription_id)
         key = account.make_feed_key(subscription_id)
         asked = urlencode({"subscription_id": subscription_id, "key": key})
         return one(account, request, subscription_id, f"{request.base_url}v1/feed.atom?{asked}")

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
 
-from fastapi import APIRouter, Depends, Request
+from fastapi import APIRouter, Depends, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 from starlette.datastructures import UploadFile
 
@@ -44,6 +44,7 @@ from sardonyx.service.console.summary import streams
 from sardonyx.service.formats.references import UNSTORED
 from sardonyx.store import Delivery
 from sardonyx.store.records import Backtest, StoredDocument, StoredSubscription
+from sardonyx.store.scope import NOTICES
 
 __all__ = ["router"]
 
@@ -140,6 +141,8 @@ def router(pages: Pages) -> APIRouter:
                 fields.pasted = as_text(await file.read())
             button, value = form.get("do"), form.get("add")
         if button == "save":
+            if not request.state.key.allows("subscribe"):
+                raise HTTPException(403, "saving a subscription needs the scope 'subscribe'")
             return await asyncio.to_thread(trial.save, request, fields)
         if isinstance(value, str):
             fields.condition = value
@@ -159,6 +162,9 @@ class Trial:
 
     def page(self, request: Request, fields: Fields, error: SardonyxError | None = None) -> Response:
         """The page with an answer; `error` is why it could not be saved."""
+        if self._account.tenant_id is not None and not fields.stream and fields.language != "xscl":
+            # A tenant's subscription needs a stream; the blocks of a join name their own.
+            fields.stream = self.likely_stream(fields.document) or NOTICES
         offered = self._account.documents(stream=fields.stream or None, limit=_OFFERED)
         self._pages.load_titles(offered)
         if not fields.document and offered:

@@ -13,13 +13,18 @@
   };
   localise(document);
   const zone = document.getElementById("zone");
-  if (zone) zone.textContent = `Times are those of ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
+  if (zone) zone.textContent = `Times are in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
   new MutationObserver((changes) => {
     for (const change of changes) {
       for (const node of change.addedNodes) if (node.nodeType === Node.ELEMENT_NODE) localise(node);
     }
   }).observe(document.getElementById("main"), { childList: true, subtree: true });
 })();
+
+// With another stream, the server chooses one of its documents.
+document.querySelector("#try #stream")?.addEventListener("input", () => {
+  document.getElementById("document").selectedIndex = -1;
+});
 
 // The live view can pause, and does not grow for ever.
 (() => {
@@ -31,7 +36,7 @@
   const trim = () => { while (live.children.length > shown) live.lastElementChild.remove(); };
   const label = () => {
     const isPaused = button.getAttribute("aria-pressed") === "true";
-    button.textContent = isPaused && held.length ? `Go on (${held.length} new)` : isPaused ? "Go on" : "Pause";
+    button.textContent = isPaused && held.length ? `Resume (${held.length} new)` : isPaused ? "Resume" : "Pause";
   };
   button.hidden = false;
   button.addEventListener("click", () => {

@@ -1,0 +1,55 @@
+"""Exact match counts for a few subscriptions. The stored counts lag, since they are updated in batches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.scope import NOTICES
+
+__all__ = ["Matches", "matches_of"]
+
+_state, _subscription = tables.store.c, tables.subscription.c
+_notification, _document = tables.notification.c, tables.document.c
+
+
+class Matches(NamedTuple):
+    """The matches of one subscription; notices do not count."""
+
+    since_change: int
+    last_at: datetime | None
+
+
+def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
+    """The matches of the subscriptions with these numbers, read with one statement."""
+    stream = sa.func.coalesce(_document.stream, "")
+    own = (
+        sa.select()
+        .select_from(tables.notification.outerjoin(tables.document))
+        .where(_notification.subscription_id == _subscription.subscription_id)
+        .where(stream != NOTICES, stream.not_like(f"@%:{NOTICES}"))
+        .correlate(tables.subscription, tables.store)
+    )
+    # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
+    is_ahead = (_state.counting_up_to > _state.counted_up_to) & (_subscription.number <= _state.counted_subscription)
+    counted = sa.case((is_ahead, _state.counting_up_to), else_=_state.counted_up_to)
+    uncounted = own.add_columns(sa.func.count()).where(
+        _notification.number > counted, _notification.notified_at >= _subscription.changed_at
+    )
+    newest = own.add_columns(_notification.notified_at).order_by(_notification.number.desc()).limit(1)
+    query = (
+        sa.select(
+            _subscription.number,
+            _subscription.match_count + uncounted.scalar_subquery(),
+            sa.func.coalesce(newest.scalar_subquery(), _subscription.last_matched_at),
+        )
+        .join_from(tables.subscription, tables.store, sa.true())
+        .where(_subscription.number.in_(list(numbers)), queries.scope.owns(_subscription.subscription_id))
+    )
+    with queries.store.reading() as connection:
+        return {number: Matches(count, last) for number, count, last in connection.execute(query)}
