@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Protocol
 
 from sardonyx.model import Document
@@ -120,7 +121,8 @@ class Publisher:
         await asyncio.to_thread(self.between, self._joins.save)
         # Without the claim, its state may lack what the active service has published.
         if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
-            await asyncio.to_thread(self.between, lambda: self._tenant_joins.reload(self._tenant_joins.unsaved()))
+            for prefixes in self._tenant_joins.unsaved():
+                await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
         self._thread.shutdown()
 
     async def _write_all(self) -> None:

@@ -286,8 +286,8 @@ class Service(Account):
             self._followed = version
 
     def _save_tenant_joins(self) -> None:
-        for prefix in self.tenant_joins.unsaved():  # documents are published in between
-            self._publisher.between(partial(self.tenant_joins.reload, [prefix]))
+        for prefixes in self.tenant_joins.unsaved():  # documents are published in between
+            self._publisher.between(partial(self.tenant_joins.save, prefixes))
         self._publisher.between(self.tenant_joins.advance)
 
     def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None:

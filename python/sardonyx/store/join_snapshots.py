@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 import sqlalchemy as sa
@@ -10,12 +10,13 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 
-__all__ = ["OPERATOR", "Snapshot", "advance", "delete", "load", "save"]
+__all__ = ["OPERATOR", "Snapshot", "advance", "load", "save"]
 
 OPERATOR = ""
 """In place of a tenant, for the joins that belong to none."""
 _PART_BYTES = 4 * 1024 * 1024
 _snapshot = tables.join_snapshot.c
+_INSERT = sa.insert(tables.join_snapshot)
 
 
 class Snapshot(NamedTuple):
@@ -26,14 +27,18 @@ class Snapshot(NamedTuple):
     content: bytes
 
 
-def save(database: Database, tenant: str, snapshot: Snapshot) -> None:
-    """Replace a tenant's snapshot, atomically."""
+def save(database: Database, snapshots: Mapping[str, Snapshot | None]) -> None:
+    """Replace the snapshots of some tenants, atomically; None removes one."""
+    rows = (
+        {"tenant": tenant, "part": part, "document": each.document, "content": each.content[at : at + _PART_BYTES]}
+        for tenant, each in snapshots.items()
+        if each is not None
+        for part, at in enumerate(range(0, len(each.content), _PART_BYTES))
+    )
     with database.writing() as connection:
-        connection.execute(sa.delete(tables.join_snapshot).filter_by(tenant=tenant))
-        for part, start in enumerate(range(0, len(snapshot.content), _PART_BYTES)):
-            row = {"tenant": tenant, "part": part, "document": snapshot.document}
-            content = snapshot.content[start : start + _PART_BYTES]
-            connection.execute(sa.insert(tables.join_snapshot), {**row, "content": content})
+        connection.execute(sa.delete(tables.join_snapshot).where(_snapshot.tenant.in_(snapshots)))
+        for row in rows:
+            connection.execute(_INSERT, row)
 
 
 def load(database: Database, tenant: str) -> Snapshot | None:
@@ -42,12 +47,6 @@ def load(database: Database, tenant: str) -> Snapshot | None:
     with database.reading() as connection:
         parts = connection.execute(asked).all()
     return Snapshot(parts[0].document, b"".join(part.content for part in parts)) if parts else None
-
-
-def delete(database: Database, tenant: str) -> None:
-    """Remove a tenant's snapshot."""
-    with database.writing() as connection:
-        connection.execute(sa.delete(tables.join_snapshot).filter_by(tenant=tenant))
 
 
 def advance(database: Database, document: int, but: Collection[str]) -> None:

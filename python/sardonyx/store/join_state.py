@@ -89,10 +89,8 @@ class JoinMemory:
     def _save_in_database(self) -> None:
         snapshot = Snapshot(self._last(), self._broker._dump_state()) if self.is_used else None
         digest = None if snapshot is None else _digest(snapshot)
-        if snapshot is None:
-            join_snapshots.delete(self._store, OPERATOR)
-        elif digest != self._written:
-            join_snapshots.save(self._store, OPERATOR, snapshot)
+        if snapshot is None or digest != self._written:
+            join_snapshots.save(self._store, {OPERATOR: snapshot})
         self._written = digest
         for _, path in self._files():
             path.unlink(missing_ok=True)

@@ -32,13 +32,15 @@ __all__ = ["TenantJoins"]
 _AT_A_TIME = 32
 """Documents that a tenant's joins get before one of them can be suspended."""
 _REPLAYED = 50
+_GROUP_TENANTS, _GROUP_BYTES = 200, 16 * 2**20
+"""Snapshots in one transaction."""
 _log = logging.getLogger("sardonyx")
 
 
 class TenantJoins:
     """Its state outlives the process as snapshots in the store, and the documents since.
 
-    Only `changed`, `measure` and the properties are thread-safe; the rest must run where documents are published.
+    What changes or saves state must run where documents are published; the rest is thread-safe.
     """
 
     def __init__(self, store: Store, tenants: Tenants) -> None:
@@ -85,17 +87,19 @@ class TenantJoins:
         found = Holdings(self._store).changed(since)
         return [prefix for prefix, is_isolated in found.items() if is_isolated or prefix in self._engines]
 
-    def reload(self, prefixes: Iterable[str]) -> None:
+    def reload(self, prefixes: Collection[str]) -> None:
         """Apply the stored subscriptions and quotas of some tenants. New joins have met no earlier document."""
+        self._catch_up()
+        for prefix in prefixes:
+            self._update(prefix, Holdings(self._store).isolated(prefix))
+        self.save(prefixes)
+
+    def _catch_up(self) -> None:
+        """A snapshot must cover what other processes have stored, or it could replace a better one of theirs."""
         self.repair()
-        # A snapshot must cover what other processes have stored, or it could replace a better one of theirs.
         if (last := history.last_document(self._store)) > self._covered:
             self._replay(dict.fromkeys(self._engines, self._covered))
             self._covered = max(self._covered, last)
-        for prefix in prefixes:
-            self._update(prefix, Holdings(self._store).isolated(prefix))
-            if prefix in self._unsaved:
-                self._save(prefix)
 
     def _update(self, prefix: str, rows: Sequence[Isolated]) -> None:
         owner, former = self._tenants.owner_of(prefix), self._engines.get(prefix)
@@ -204,16 +208,29 @@ class TenantJoins:
                     self._unsaved.add(prefix)
             self._covered = max(self._covered, some[-1][0])
 
-    def unsaved(self) -> list[str]:
-        """The tenants for which `reload` would write a snapshot."""
-        return list(self._unsaved)
+    def unsaved(self) -> list[list[str]]:
+        """The tenants whose snapshot is outdated, in groups that are quick to `save`."""
+        return self._groups(list(self._unsaved))
 
-    def _save(self, prefix: str) -> None:
-        if (engine := self._engines.get(prefix)) is None:
-            join_snapshots.delete(self._store, prefix[1:-1])
-        else:
-            join_snapshots.save(self._store, prefix[1:-1], Snapshot(self._covered, engine.dump()))
-        self._unsaved.discard(prefix)
+    def _groups(self, prefixes: Iterable[str]) -> list[list[str]]:
+        groups: list[list[str]] = []
+        size = 0
+        for prefix in prefixes:
+            if not groups or size > _GROUP_BYTES or len(groups[-1]) == _GROUP_TENANTS:
+                groups.append([])
+                size = 0
+            groups[-1].append(prefix)
+            size += self.state_bytes(prefix)
+        return groups
+
+    def save(self, prefixes: Iterable[str]) -> None:
+        """Write the snapshots of some tenants, if they are outdated."""
+        self._catch_up()
+        for group in self._groups(self._unsaved.intersection(prefixes)):
+            engines = {prefix[1:-1]: self._engines.get(prefix) for prefix in group}
+            snapshots = {name: Snapshot(self._covered, each.dump()) if each else None for name, each in engines.items()}
+            join_snapshots.save(self._store, snapshots)
+            self._unsaved.difference_update(group)
 
     def advance(self) -> None:
         """Record that unchanged snapshots cover all documents so far, so that a restart replays fewer."""
