@@ -172,6 +172,8 @@ class Index:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:
         """The streams that a join names, and its longest window in microseconds (None: INF); None for other ids."""
+    def last_block_stream(self, subscription_id: str) -> str | None:
+        """The stream that the last block of a join reads; None if it reads every one, and for other ids."""
     def ids(self) -> Any:
         """Arrow array (capsule interface) of the live subscription ids."""
     def compact(self) -> None:

@@ -195,7 +195,7 @@ class Account(Queries):
     def _retry(self, dead_letter: int) -> Published | None:
         with self.metered():
             return retries.retry(
-                self, self.owner, self.recipient, dead_letter, self.service.population.broker.generation
+                self, self.owner, self.references.streams, dead_letter, self.service.population.broker.generation
             )
 
     def discard(self, dead_letter: int) -> bool:
@@ -293,6 +293,7 @@ class Account(Queries):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
             registration = self._registration(wishes, delay, may_publish)
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
+        self.service.tenants.strikes.forgive_all(self.scope.prefix)
         self.service.refresh()
         population = self.service.population
         lag = population.update_database()

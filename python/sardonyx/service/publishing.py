@@ -7,7 +7,6 @@ disk together, and one alone waits for nobody.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -17,14 +16,17 @@ from functools import partial
 from typing import Protocol
 
 from sardonyx.model import Document
+from sardonyx.service.clock import Clock
 from sardonyx.service.formats.batch import Batch
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References
+from sardonyx.service.notices import Notices
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.registry import Tenants
+from sardonyx.service.tenants.suspending import Suspender
 from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
@@ -34,7 +36,6 @@ from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
-from sardonyx.store.scope import prefix_in
 from sardonyx.store.waiting import is_overtaken
 
 __all__ = ["BusyError", "Publisher"]
@@ -42,15 +43,6 @@ __all__ = ["BusyError", "Publisher"]
 _GROUP_DOCUMENTS = 500
 _GROUP_BYTES = 32 * 1024 * 1024
 _WAITING_BYTES = 256 * 1024 * 1024
-_log = logging.getLogger("sardonyx")
-
-
-class _SuspensionDueError(Exception):
-    """Ends a transaction whose remaining documents a costly subscription would hold up."""
-
-
-def _interrupt(_due: Mapping[str, str]) -> None:
-    raise _SuspensionDueError
 
 
 @dataclass(slots=True)
@@ -71,9 +63,10 @@ class _Service(Protocol):
     joins: JoinMemory
     tenant_joins: TenantJoins
     metrics: Metrics
+    clock: Clock
+    notices: Notices
 
     def catch_up(self) -> None: ...
-    def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None: ...
 
 
 class Publisher:
@@ -84,7 +77,8 @@ class Publisher:
     ) -> None:
         self._service, self._store, self._population = service, service.store, service.population
         self._joins, self._tenant_joins = service.joins, service.tenant_joins
-        self._fair = FairMatcher(service.population.broker, service.tenants, _interrupt)
+        self._suspender = Suspender(service.population.index, service.tenant_joins, service.clock)
+        self._fair = FairMatcher(service.population.broker, service.tenants, self._suspender.withhold)
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
@@ -161,38 +155,16 @@ class Publisher:
             if not request.answer.done():
                 request.answer.set_result(own)
 
-    def _write(self, group: Sequence[_Request]) -> list[Published]:
-        started = time.perf_counter()
-        while True:
-            version = self._population.index.version
-            try:
-                published = self._transact(group, version)
-            except _SuspensionDueError:
-                self._suspend(version)
-            else:
-                break
-        try:
-            self._suspend(version)
-        except Exception:  # noqa: BLE001  the documents are stored
-            _log.exception("a suspension failed, and is tried again when its cause recurs")
-        self._service.metrics.publishing.observe(time.perf_counter() - started)
-        return published
-
-    def _suspend(self, version: int) -> None:
-        if due := self._fair.due | self._tenant_joins.due:
-            isolated = set(map(prefix_in, self._tenant_joins.due))
-            self._fair.due, self._tenant_joins.due = {}, {}
-            self._service.suspend(due, version)
-            self._population.refresh()
-            self._tenant_joins.reload(isolated)
-
     def _match(self, documents: Sequence[Document]) -> Matches:
         matches = self._fair(documents)
+        if matches.notifications:
+            matches.mark_earlier(self._population.broker, documents)
         if self._tenant_joins.is_used:
-            matches.extend(self._tenant_joins.publish(documents, _interrupt))
+            matches.extend(self._tenant_joins.publish(documents, self._suspender.withhold))
         return matches
 
-    def _transact(self, group: Sequence[_Request], version: int) -> list[Published]:
+    def _write(self, group: Sequence[_Request]) -> list[Published]:
+        started = time.perf_counter()
         population = self._population
         documents = arrived([document for request in group for document in request.documents])
         batch = Batch(documents, population.profile)
@@ -211,6 +183,7 @@ class Publisher:
             result_copies_bytes=self._copies_bytes,
             document_bytes=population.broker.settings.limits.document_bytes,
         )
+        version = index.version
         if version != self._caught_up and is_overtaken(self._store):
             self._service.catch_up()
         self._caught_up = version
@@ -222,12 +195,16 @@ class Publisher:
                 recipients = Recipients(references, population.areas, population.find)
                 choose = self._service.tenants.confined(recipients.select)
                 published = batch.publish(publishing, self._match, references, recipients)
+                self._suspender.write(publishing.connection)
         except BaseException:
             # Joins have met documents that are not there.
             self._joins.restore()
             raise
         if self._tenant_joins.is_used:
             self._tenant_joins.commit(max((each.number or 0 for each in published), default=0))
+        if self._suspender.committed():
+            self._service.notices.has_suspensions = True
+        self._service.metrics.publishing.observe(time.perf_counter() - started)
         return published
 
 

@@ -99,7 +99,7 @@ class Service(Account):
         self.population = LiveSubscriptions(self.store, self.settings)
         self.tenants = Tenants(store, self.settings, self.clock)
         super().__init__(self, self.tenants.operator)
-        self.intake = Intake(self, self.population, self.settings)
+        self.intake = Intake(self, self.population, self.settings, self._match_envelope)
         self._following, self._followed = threading.Lock(), self.population.index.version
         self.tenant_joins = TenantJoins(store, self.tenants)
         self.notices = Notices(store, self.tenants, self.clock, lambda *given: self._publisher.publish(*given))
@@ -221,6 +221,19 @@ class Service(Account):
         has_joins = self.joins.is_used or self.tenant_joins.is_used
         return await self._publisher.publish(self._dated(documents) if has_joins else documents)
 
+    def _match_envelope(self, documents: Sequence[Document]) -> Matches:
+        """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
+        version = self.population.index.version
+
+        def withhold(due: dict[str, str]) -> None:
+            self.suspend(due, version)
+            self.population.refresh()
+
+        fair = FairMatcher(
+            self.broker, self.tenants, withhold, counts=lambda _, each: each is documents[0], only_filters=True
+        )
+        return fair(documents)
+
     def _committed(self, published: Sequence[Published]) -> None:
         self.log.look()
         self.metrics.published(published)
@@ -323,20 +336,14 @@ class Service(Account):
         recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
         version = self.population.index.version
 
-        def matcher_of(broker: Broker, stored_id: Callable[[str], str]) -> Matcher:
-            def suspend(due: dict[str, str]) -> None:
-                self.suspend({stored_id(name): why for name, why in due.items()}, version)
+        def matcher_of(
+            broker: Broker, stored_id: Callable[[str], str], counts: Callable[[str, Document], bool]
+        ) -> Matcher:
+            def withhold(due: dict[str, str]) -> None:
+                self.suspend({stored_id(name): reason for name, reason in due.items()}, version)
                 broker.unregister(due)
-                due.clear()
 
-            fair = FairMatcher(broker, self.tenants, suspend, stored_id)
-
-            def matcher(documents: Sequence[Document]) -> Matches:
-                matches = fair(documents)
-                fair.pause()
-                return matches
-
-            return matcher
+            return FairMatcher(broker, self.tenants, withhold, stored_id, counts)
 
         match(
             self.store,

@@ -62,6 +62,16 @@ def read_changes(connection: sa.Connection, since: int) -> Iterator[Changes]:
         yield Changes(version_of(connection), unregistered, registered, waiting)
 
 
+def read_in_force(connection: sa.Connection, subscription_ids: Sequence[str]) -> Iterator[pa.Table]:
+    """Those of some subscriptions that are matched at once, as `Changes.registered` has them."""
+    known = tables.subscription.c
+    rows = sa.select(*(known[name] for name in CHANGED.names)).where(
+        known.delay_seconds.is_(None), is_in_force(connection)
+    )
+    for start in range(0, len(subscription_ids), 1000):
+        yield from as_tables(connection, rows.where(known.subscription_id.in_(subscription_ids[start : start + 1000])))
+
+
 def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | None]:
     """All areas; or the area, or None, of each subscription that was registered or removed after a version."""
     known, gone = tables.subscription.c, tables.unregistered.c

@@ -11,12 +11,13 @@ import sqlalchemy as sa
 from sqlalchemy.dialects import postgresql, sqlite
 
 from sardonyx.model import Document, Notification
-from sardonyx.notification_ids import NotificationIds
+from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.notifications import Row
 from sardonyx.store.records import StoredNotification
+from sardonyx.store.scope import prefix_in
 
 _KEYS = 10_000
 """Parameters of one statement."""
@@ -74,9 +75,23 @@ def as_records(
     for row, result in zip(rows, _results(connection, rows), strict=True):
         number, name, subscription_id = row.document, row.document_id, row.subscription_id
         stream, payload = documents.get(number or name, (None, None))
+        if number is None and not _may_be_derived(row, stream):
+            stream = payload = None
         about = (row.number, ids.issued(row, stream), number, name, stream, subscription_id)
         records.append(StoredNotification(*about, row.endpoint, result, row.notified_at, payload))
     return records
+
+
+def _may_be_derived(row: Any, stream: str | None) -> bool:
+    """Whether a row without a stored document can be about the derived one that has its document's id.
+
+    A join's row may name an earlier document instead, whose id a publisher chose.
+    """
+    prefix = prefix_in(row.subscription_id)
+    if stream is None or prefix == prefix_in(stream):
+        return True
+    plain = notification_id(row.document_id, row.subscription_id)
+    return not prefix_in(stream) and row.notification_id in (None, plain, notification_id(stream, plain))
 
 
 def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequence[Any]) -> list[Notification]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 
 from sardonyx.broker import Broker
 from sardonyx.errors import LimitError, SardonyxError
@@ -32,6 +33,8 @@ class Matches:
     """Complete notifications, of other subscriptions than `ids`."""
     letters: Sequence[DeadLetter] = ()
     derived: Sequence[Document] = ()
+    earlier: set[str] = field(default_factory=set)
+    """Ids of joins' notifications whose `document_id` names an earlier document, even if a new one has it too."""
 
     @classmethod
     def of(cls, report: PublishReport) -> Matches:
@@ -45,8 +48,19 @@ class Matches:
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
         return cls(ids, dict(zip(names, report.results(), strict=True)), letters=report.dead_letters(names))
 
+    def mark_earlier(self, broker: Broker, documents: Sequence[Document]) -> None:
+        """Fill `earlier`, given the documents that the broker's joins were given."""
+        streams, read_by = {each.document_id: each.stream for each in documents}, cache(broker.index.last_block_stream)
+        for each in (each for each in self.notifications if each.documents):
+            if each.document_id not in streams or read_by(each.subscription_id) not in (
+                None,
+                streams[each.document_id],
+            ):
+                self.earlier.add(each.notification_id)
+
     def extend(self, other: Matches) -> None:
         """Add the matches of other documents, or the complete notifications of other subscriptions."""
+        self.earlier |= other.earlier
         self.ids.update(other.ids)
         self.results.update(other.results)
         for name in ("notifications", "letters", "derived"):

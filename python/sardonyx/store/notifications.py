@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
@@ -206,9 +207,9 @@ def recipients(connection: sa.Connection, document: int, *, with_held: bool = Tr
     return written + [name for name in later if name not in known]
 
 
-def resolve_letter(database: Database, dead_letter: int, rows: Sequence[Row]) -> None:
-    """Replace a dead letter by the notifications that it stood for, unless they exist. Concurrent calls write once."""
+@contextmanager
+def resolving(database: Database, dead_letter: int) -> Iterator[sa.Connection | None]:
+    """A transaction that deletes a dead letter; None if another one has done so."""
     with database.writing() as connection:
-        if connection.execute(sa.delete(tables.dead_letter).filter_by(number=dead_letter)).rowcount:
-            new = [row for row in rows if row[2] not in recipients(connection, row[0] or 0)]
-            append(connection, Backlog.read(connection), new, ())
+        is_first = connection.execute(sa.delete(tables.dead_letter).filter_by(number=dead_letter)).rowcount
+        yield connection if is_first else None

@@ -132,6 +132,9 @@ class Transaction:
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
 
+        def number_of(each: Notification) -> int | None:
+            return None if each.notification_id in found.earlier else numbers.get(each.document_id)
+
         def add(own: list[Row]) -> None:
             for earlier in fan_outs:
                 rows.extend(earlier.rows())
@@ -141,7 +144,7 @@ class Transaction:
         for document in new:
             name, number = document.document_id, numbers[document.document_id]
             complete, results = caused.get(name, []), found.results.get(name, {})
-            covered = [each.subscription_id for each in complete if each.document_id == name]
+            covered = [each.subscription_id for each in complete if number_of(each) == number]
             plain = found.ids.get(name, ())
             matched = [*covered, *plain] if covered else plain
             ids = self.policy.select(document, matched)
@@ -149,16 +152,16 @@ class Transaction:
                 ids = plain
             elif covered:
                 chosen, has_row = set(ids), set(covered)
-                complete = [each for each in complete if each.document_id != name or each.subscription_id in chosen]
+                complete = [each for each in complete if number_of(each) != number or each.subscription_id in chosen]
                 ids = [each for each in ids if each not in has_row]
             notified[name] = (*[each.subscription_id for each in complete], *ids)
             if complete or results:
-                own = _rows(complete, numbers) + [(number, name, each, results.get(each), None) for each in ids]
+                own = _rows(complete, number_of) + [(number, name, each, results.get(each), None) for each in ids]
                 add(share_results(self.connection, own, self.policy.result_copies_bytes))
             elif ids:
                 fan_outs.append(FanOut(number, name, ids))
         if None in caused:
-            add(_rows(caused[None], numbers))
+            add(_rows(caused[None], number_of))
             self._keep_derived(found.derived, caused, numbers)
         notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
@@ -183,8 +186,7 @@ def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> _ByC
     return caused
 
 
-def _rows(found: Sequence[Notification], numbers: Mapping[str, int]) -> list[Row]:
+def _rows(found: Sequence[Notification], number_of: Callable[[Notification], int | None]) -> list[Row]:
     return [
-        (numbers.get(each.document_id), each.document_id, each.subscription_id, each.result, each.notification_id)
-        for each in found
+        (number_of(each), each.document_id, each.subscription_id, each.result, each.notification_id) for each in found
     ]

@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import threading
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
-from sardonyx.store.changes import load, read_areas, read_changes
+from sardonyx.store.changes import load, read_areas, read_changes, read_in_force
 from sardonyx.store.store import Store
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
@@ -55,6 +55,7 @@ class SavedIndex:
         self.broker, self.version = self._load(settings)
         self.refused: list[DeadLetter] = []
         """Subscriptions of the store that this broker cannot take, each with the reason."""
+        self._withheld: set[str] = set()
         self.joins_version = 0
         """The last version at which `refresh` changed a join."""
         self.refresh()
@@ -94,9 +95,27 @@ class SavedIndex:
             self.version = changes.version
         return self.version
 
+    def withhold(self, subscription_ids: Collection[str]) -> None:
+        """Stop matching some subscriptions until `release` or `save`, ahead of a change in the store."""
+        with self._changing:
+            self._withheld.update(set(subscription_ids).difference(self.broker.unregister(subscription_ids)))
+
+    def release(self) -> None:
+        """Apply what changed in the store, and match the withheld subscriptions that are in force there."""
+        self.refresh()
+        with self._changing:
+            self._release()
+
+    def _release(self) -> None:
+        if self._withheld:
+            with self._store.reading() as connection:
+                load(self.broker, read_in_force(connection, sorted(self._withheld)))
+            self._withheld = set()
+
     def save(self) -> Path:
         """Write the index for the next start, and remove the files of earlier versions."""
         with self._changing:
+            self._release()
             self._folder.mkdir(parents=True, exist_ok=True)
             path = self._folder / f"{self._identity}-{self.version}.sdx"
             self.broker.save(path)

@@ -92,6 +92,10 @@ class Scope:
         """Whether the id of a subscription or endpoint is the tenant's."""
         return sa.true() if self.tenant is None else is_prefixed(column, self.prefix)
 
+    def owns_row(self, column: sa.ColumnElement[str]) -> sa.ColumnElement[bool]:
+        """As `owns`, for rows that another index finds: that of the prefix would be scanned for each document."""
+        return sa.true() if self.tenant is None else sa.func.substr(column, 1, len(self.prefix)) == self.prefix
+
     @property
     def streams(self) -> list[str] | None:
         """The stored names of the streams whose documents are visible; None for all."""
@@ -107,7 +111,7 @@ class Scope:
         """A query on `document`, restricted to the newest visible ones, of one stream or of any."""
         newest = _document.number.desc()
         if stream is not None:
-            conditions = (*conditions, _document.stream == self.stored_stream(stream))
+            conditions = (*conditions, _document.stream == self.stored_stream(stream), self.documents())
         elif self.streams is not None:
             # One index range for each stream: `stream IN` would sort them all, or scan those of other tenants.
             numbers = sa.select(_document.number).where(*conditions).order_by(newest).limit(limit).correlate(None)

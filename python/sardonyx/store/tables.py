@@ -453,7 +453,8 @@ api_key = Table(
 """Keys to the service: their SHA-256, and what they allow, separated by spaces.
 
 One with a `subscription_id` reads the feed of this subscription, and nothing else. A key without a `tenant` is the
-operator's. One with a `parent` is a browser session, which is revoked with the key that it signed in with.
+operator's. One with a `parent` is a browser session, which is revoked with the key that it signed in with
+(0: none).
 """
 
 tenant = Table(

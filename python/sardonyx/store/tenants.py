@@ -53,6 +53,12 @@ class Holdings:
             self._rows(sa.select(sa.func.count()).where(is_prefixed(_subscription.subscription_id, prefix)))[0][0]
         )
 
+    def replaced(self, prefix: str) -> int:
+        """How many former subscriptions of a tenant are still matched with documents that wait."""
+        former, oldest = tables.former_subscription.c, sa.select(sa.func.min(tables.waiting_document.c.first_version))
+        is_needed = is_prefixed(former.subscription_id, prefix) & (former.until_version > oldest.scalar_subquery())
+        return int(self._rows(sa.select(sa.func.count()).where(is_needed))[0][0])
+
     def existing(self, subscription_ids: Sequence[str]) -> set[str]:
         """Those of some subscriptions that exist."""
         key = _subscription.subscription_id
@@ -94,8 +100,8 @@ class Holdings:
             if found := self._rows(sa.select(column).where(scope.owns(column)).limit(1)):
                 return str(found[0][0])
         stream = tables.document.c.stream
-        found = self._rows(sa.select(stream).where(stream == scope.prefix + NOTICES).limit(1))
-        return str(found[0][0]) if found else None
+        ((following,),) = self._rows(sa.select(sa.func.min(stream)).where(stream >= scope.prefix))
+        return str(following) if following and following.startswith(scope.prefix) else None
 
     def _rows(self, query: sa.Executable) -> Sequence[Any]:
         with self._connection() as connection:

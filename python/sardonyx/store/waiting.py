@@ -59,7 +59,7 @@ class _Delayed(NamedTuple):
 _Recipient = tuple[_Delayed, str | None]
 """A subscription with its result."""
 BeforeCommit = Callable[[sa.Connection, int], None]
-MatcherOf = Callable[[Broker, Callable[[str], str]], Matcher]
+MatcherOf = Callable[[Broker, Callable[[str], str], Callable[[str, Document], bool]], Matcher]
 
 
 def let_wait(connection: sa.Connection, numbers: Collection[int], first_version: int, delay: float | None) -> None:
@@ -87,7 +87,8 @@ def match_waiting(
     turn, and names the delayed subscriptions to notify. `settings` are those of the broker that matches, and
     `result_copies_bytes` is the service's setting. `before_commit` is called in each transaction that has matched
     documents, with its connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the
-    broker of one pass, and a function from that broker's ids to those of the store.
+    broker of one pass, a function from that broker's ids to those of the store, and one that says whether such a
+    subscription was in force for a document.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -203,6 +204,7 @@ class _Round:
         self.notifications: list[Notification] = []
         self.letters: list[DeadLetter] = []
         self.documents = 0
+        self._current: Sequence[Any] = ()
         with store.reading() as connection:
             sizes = sa.select(_document.number, sa.func.length(_document.payload)).join(tables.waiting_document)
             self._parts = list(_parts(connection.execute(sizes.order_by(_waiting.document))))
@@ -212,13 +214,16 @@ class _Round:
                 if self._parts
                 else (Broker(settings), [])
             )
-        self._matcher = matcher_of and matcher_of(self._broker, self._stored_id)
+        self._matcher = matcher_of and matcher_of(self._broker, self._stored_id, self._applies)
         self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
 
     def _stored_id(self, place: str) -> str:
         """A replaced subscription has its version appended, so that it is not taken for its successor."""
         each = self._delayed[int(place)]
         return each.subscription_id + ("" if each.until_version == _NEVER else f"\n{each.version}")
+
+    def _applies(self, place: str, document: Document) -> bool:
+        return _was_in_force(self._delayed[int(place)], self._current[int(document.document_id)])
 
     @cached_property
     def _by_id(self) -> dict[str, list[_Delayed]]:
@@ -251,6 +256,7 @@ class _Round:
         asked = sa.select(tables.document, _waiting.first_version, _waiting.last_version).join(tables.waiting_document)
         with self._store.reading() as connection:
             documents = connection.execute(asked.where(_document.number.in_(numbers)).order_by(_document.number)).all()
+        self._current = documents
         given = [
             Document(str(at), each.payload, each.stream or None, arrival=each.received_at)
             for at, each in enumerate(documents)

@@ -322,6 +322,13 @@ impl Index {
         })
     }
 
+    fn last_block_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {
+        work(py, || {
+            let view = self.subscriptions.view();
+            Ok(view.joins.find(subscription_id).and_then(|join| view.joins.last_block_stream(join)).map(str::to_owned))
+        })
+    }
+
     fn ids(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         let ids = work(py, || Ok(self.subscriptions.view().ids().map(Some).collect::<StringArray>()))?;
         to_pyarrow(py, &ids)

@@ -237,3 +237,47 @@ def test_an_export_of_the_operator_restores_tenants_subscriptions(site):
         assert user.ok("POST", "/v1/subscriptions", exported, **lines)["registered"] == 2
     operator.publish_many("shop", {"o": "<order><sku>1</sku></order>", "s": "<ship><sku>1</sku></ship>"})
     assert len(a.told("pairs")) == 1
+
+
+EITHER = "//order->o[sku->a] JOIN{a = b, 1 h} //ship->s[sku->b]"
+
+
+def test_a_join_does_not_carry_another_streams_document_of_the_same_id(site):
+    operator = site.start()
+    a = site.tenant("a")
+    for user in (a, operator):
+        user.subscribe("j", EITHER, stream="shop", language="xscl")
+    operator.publish("shop", "42", "<ship><sku>1</sku></ship>")
+    group = [Document("43", "<order><sku>1</sku></order>", "shop"), Document("42", "<salary/>", "payroll")]
+    site.client.portal.call(site.service.publish_many, group)
+    for user in (a, operator):
+        (found,) = user.get("/v1/notifications?subscription_id=j")
+        assert (found["document_id"], found["document"], found["stream"], found.get("payload")) == (
+            "42",
+            None,
+            None,
+            None,
+        )
+
+
+def test_a_join_does_not_carry_a_derived_document_of_the_same_id(site):
+    operator = site.start()
+    a, b = site.tenant("a", publish_streams=["shop"]), site.tenant("b", ["private"])
+    a.subscribe("j", EITHER, language="xscl")
+    for user, name in ((b, "own"), (operator, "shared")):
+        user.subscribe("j", f"private/*->x PUBLISH {name}", language="xscl")
+        user.subscribe("made", "/*", stream=name)
+    site.tenant("c", ["shared"]).subscribe("made", "/*")
+    operator.publish("private", "1", "<salary/>")
+    for n, name in enumerate((*b.told("made"), *operator.told("made"))):
+        a.publish_many("shop", {name: f"<ship><sku>{n}</sku></ship>"})
+        a.publish("shop", f"o{n}", f"<order><sku>{n}</sku></order>")
+    assert [(each["stream"], each.get("payload")) for each in a.get("/v1/notifications")] == [(None, None)] * 2
+    assert "<salary/>" in operator.get("/v1/notifications?subscription_id=@c:made")[0]["payload"]
+
+
+def test_a_tenant_cannot_take_the_prefix_of_a_stream(site):
+    operator = site.start(streams={"@b:feed": {}})
+    operator.publish("@a:inbox", "1", "<a/>")
+    for name, stream in (("a", "@a:inbox"), ("b", "@b:feed")):
+        assert stream in operator.refused(422, "PUT", f"/v1/tenants/{name}", {})

@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from sardonyx import Broker
 from tests.service.clock import SimulatedClock
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both, order
 
@@ -30,7 +31,7 @@ def test_counts_and_windows_name_their_quota(site):
     assert "quotas.endpoints allows 1" in a.refused(422, "PUT", "/v1/endpoints/2", {"url": "http://127.0.0.1:9/"})
     a.ok("POST", "/v1/keys", {"name": "second", "scopes": ["read"]})
     assert "quotas.keys allows 2" in a.refused(422, "POST", "/v1/keys", {"name": "third", "scopes": ["read"]})
-    usage = {"subscriptions": 3, "endpoints": 1, "keys": 2, "event_streams": 0, "join_state_bytes": 0}
+    usage = {"subscriptions": 3, "joins": 0, "endpoints": 1, "keys": 2, "event_streams": 0, "join_state_bytes": 0}
     assert a.get("/v1/tenant")["usage"] == usage
     assert operator.load([{"id": str(n), "query": "/b"} for n in range(5)])["registered"] == 5
     assert "quotas.subs is no setting" in operator.refused(422, "PUT", "/v1/tenants/a", {"quotas": {"subs": 1}})
@@ -178,3 +179,52 @@ def test_the_largest_holder_pays_when_all_tenants_together_hold_too_much(site):
     site.service._follow()
     operator.publish("shop", "s", "<ship><sku>1</sku></ship>")
     assert (a.told("j"), list(operator.suspended())) == (["s"], ["@b:endless"])
+
+
+@on_both
+def test_a_suspension_within_a_request_keeps_what_matched_before(site):
+    operator = site.start()
+    a = site.tenant("a", cost_limit=100_000)
+    a.subscribe("c", f"/good | {COSTLY}")
+    a.subscribe("j", "/good->g", language="xscl")
+    documents = {"g1": "<good/>", **{f"b{n}": order(100 + n) for n in range(4)}, "g2": "<good/>"}
+    operator.publish_many("shop", documents)
+    assert (list(a.suspended()), a.told("c")[0], len(a.get("/v1/dead-letters"))) == (["c"], "g1", 3)
+    assert a.told("j") == ["g1", "g2"]
+
+
+def test_a_withheld_subscription_is_in_the_saved_index_until_it_is_suspended(site):
+    site.start()
+    a = site.tenant("a")
+    a.subscribe("s", "/a")
+    index = site.service.population.index
+    index.withhold(["@a:s"])
+    assert "@a:s" not in index.broker
+    assert "@a:s" in Broker.load(index.save())
+
+
+def test_documents_before_a_delayed_subscription_do_not_count_against_it(site):
+    operator = site.start(**SMALL)
+    a = site.tenant("a")
+    operator.subscribe("holds", "/never", delay_seconds=3600)
+    operator.publish_many("shop", {str(n): order(100 + n) for n in range(4)})
+    a.load([{"id": "c", "query": f"/good | {COSTLY}", "delay_seconds": 0.001}])
+    operator.publish("shop", "good", "<good/>")
+    site.settle()
+    assert (a.suspended(), a.told("c")) == ({}, ["good"])
+
+
+def test_delays_and_joins_have_quotas(site):
+    operator = site.start()
+    a = site.tenant("a", subscriptions=2, joins=1)
+    assert "quotas.delay_seconds allows 86,400" in a.cannot_subscribe("/a", delay_seconds=86_401)
+    for _ in range(2):
+        a.load([{"id": "j", "query": JOIN, "language": "xscl"}])
+    assert "quotas.joins allows 1" in a.cannot_subscribe(JOIN, language="xscl")
+    for n in range(4):
+        a.subscribe("d", f"/a{n}", delay_seconds=3600)
+        operator.publish("shop", str(n), "<a/>")
+    assert "still wait for their delay" in a.cannot_subscribe("/b", "d", delay_seconds=3600)
+    a.ok("PUT", "/v1/endpoints/owner", {"url": "http://127.0.0.1:9/"})
+    a.refused(422, "PUT", "/v1/endpoints/second", {"url": "http://127.0.0.1:9/", "owner": "owner"})
+    assert len(a.get("/v1/endpoints")) == 1

@@ -132,7 +132,7 @@ class Gate:
         key = self._service.keys.find(secret) if secret else None
         account = None if key is None else self._service.account(key.tenant)
         if key is None or account is None:
-            hint = "sign in with the link that `sardonyx serve` prints, or send `Authorization: Bearer KEY`"
+            hint = "send a valid API key as `Authorization: Bearer KEY`, or sign in"
             raise Problem(401, "no_key", hint, {"WWW-Authenticate": "Bearer"})
         scope["state"]["signed_in"] = key  # for the page of a refusal
         if account.throttle is not None:

@@ -197,7 +197,7 @@ def router(service: Service) -> APIRouter:
     async def replay(account: Caller, number: Number) -> Any:
         """Publish the document of a dead letter again, or match a subscription again that was undecided.
 
-        That uses its current query, alone on its tenant's budget. On success the dead letter is gone.
+        That uses its current query, alone on the caller's budget. On success the dead letter is gone.
         """
         published = await account.replay(number)
         if published is None:

@@ -17,6 +17,7 @@ from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
 from sardonyx.service.tenants import management
 from sardonyx.store.scope import Tenant
+from sardonyx.store.tenants import Holdings
 
 __all__ = ["router"]
 
@@ -47,6 +48,7 @@ def state_of(account: Account) -> TenantState:
         raise Problem(404, "unknown_tenant", "the key is the operator's, and belongs to no tenant")
     usage = {
         "subscriptions": account.subscription_count(),
+        "joins": len(Holdings(account.store).isolated(account.scope.prefix)),
         "endpoints": account.endpoint_count(),
         "keys": sum(key.is_counted for key in account.api_keys()),
         "event_streams": throttle.open_streams,

@@ -7,6 +7,7 @@ parts count that a query selects.
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -23,15 +24,20 @@ from sardonyx.profiles import Profile
 from sardonyx.profiles.regions import AreaBlock
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.geometry import read_many, shape_of
-from sardonyx.settings import BrokerSettings
+from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.store.scope import prefix_in
 
 __all__ = ["Areas", "DocumentArea", "Part", "document_area", "select", "union"]
 
 _FEW = 5000
 """So many areas are compared one by one faster than a tree of all is made."""
 _QUERIES = 100
-"""Different queries that are asked for what they select; who has another one is told."""
+"""Different queries of one owner that are asked for what they select; who has another one is told."""
+_ALL_QUERIES = 5_000
+_TENANT_COST = 100_000
+"""The `cost_limit` of that question for a tenant: it is asked on the publishing thread, outside any budget."""
 
+_MEANING = ("language", "ignore_namespaces", "namespaces", "query")
 _NODES = 10_000
 """With so many nodes there may be more, which are about other parts."""
 _REMARKS = 10
@@ -167,14 +173,20 @@ def _told_by_part(
     touching = [every if part.shape is None else areas.touched(names, part.shape) for part in parts]
     told = set.intersection(*touching) & every
     selected: dict[str, list[Span] | None] = {}
-    for name in (set.union(*touching) & every) - told:
+    asked: Counter[str] = Counter()
+    for name in sorted((set.union(*touching) & every) - told):
         subscription = find(name)
         if subscription is None or subscription.language not in FILTER_LANGUAGES:
             told.add(name)
             continue
-        key = f"{subscription.language} {subscription.ignore_namespaces} {subscription.namespaces} {subscription.query}"
+        prefix = prefix_in(name)
+        key = str((bool(prefix), *(getattr(subscription, each) for each in _MEANING)))
         if key not in selected:
-            selected[key] = _selected(subscription, document) if len(selected) < _QUERIES else None
+            asked[prefix] += 1
+            if asked[prefix] > _QUERIES or len(selected) >= _ALL_QUERIES:
+                told.add(name)
+                continue
+            selected[key] = _selected(subscription, document, Limits(cost_limit=_TENANT_COST) if prefix else Limits())
         spans = selected[key]
         hit = (part.spans for part, who in zip(parts, touching, strict=True) if name in who)
         if spans is None or any(not places or _overlap(spans, places) for places in hit):
@@ -182,9 +194,9 @@ def _told_by_part(
     return told
 
 
-def _selected(subscription: Subscription, document: Document) -> list[Span] | None:
+def _selected(subscription: Subscription, document: Document, limits: Limits) -> list[Span] | None:
     """Where the nodes stand that a filter selects; None if that cannot be said."""
-    broker = Broker(BrokerSettings(node_limit=_NODES))
+    broker = Broker(BrokerSettings(node_limit=_NODES, limits=limits))
     try:
         broker.register_many([subscription])
         # It is of the stream that the subscription reads: otherwise nobody would ask.

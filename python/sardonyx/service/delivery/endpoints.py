@@ -79,10 +79,8 @@ async def _put(account: Account, endpoint_id: str, destination: Destination, own
         raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
     values = await asyncio.to_thread(destination.columns, account.service, name, known)
     values |= {"owner": owner, "changed_at": account.clock.now()}
-    await account.service.delivery.change(
-        account.scope.stored(endpoint_id), endpoints.create if known is None else endpoints.update, **values
-    )
-    await asyncio.to_thread(_tell_owner, account.service, account.scope.stored(endpoint_id), owner)
+    await asyncio.to_thread(_tell_owner, account.service, name, owner)  # first, as a quota may refuse it
+    await account.service.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)
     return await _known(account, endpoint_id)
 
 

@@ -19,6 +19,7 @@ from sardonyx.settings import Limits
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.maintenance.counting import NOTICES
+from sardonyx.store.matching import Matcher
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 
@@ -40,7 +41,11 @@ class Unrecognised(NamedTuple):
 class Intake:
     """Reads payloads with the profiles of their streams. Thread-safe, except for `count`."""
 
-    def __init__(self, queries: Queries, population: LiveSubscriptions, settings: ServiceSettings) -> None:
+    def __init__(
+        self, queries: Queries, population: LiveSubscriptions, settings: ServiceSettings, match: Matcher
+    ) -> None:
+        """`match` gets an envelope and then its contents, and must be thread-safe."""
+        self._match = match
         self._queries, self._population, self._settings = queries, population, settings
         self._checked: set[str] = set()
         self.unrecognised: dict[str | None, Unrecognised] = {}
@@ -133,8 +138,8 @@ class Intake:
     def _envelope_matches(self, stream: str, envelope: bytes | str, contents: Sequence[bytes]) -> dict[str, str | None]:
         """The subscriptions that are written against an envelope and match it, with their results."""
         broker, envelopes = self._population.broker, self._envelopes(stream)
-        report = broker.match_batch([Document("", each, stream) for each in (envelope, *contents)])
-        (outer, *inner), results = report.ids(), report.results()[0]
+        matches = self._match([Document(str(at), each, stream) for at, each in enumerate((envelope, *contents))])
+        outer, inner, results = matches.ids.pop("0"), matches.ids.values(), matches.results["0"]
         only_outer = set(outer).difference(*inner)
         found = {}
         for name in sorted(only_outer | results.keys()):

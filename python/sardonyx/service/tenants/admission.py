@@ -82,7 +82,7 @@ class _Admission:
         self._quotas, self._settings = settings.quotas_of(scope.tenant), settings.broker
 
     def refusals(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
-        errors = dict(self._over_quota(rows))
+        errors = dict(self._over_quota(rows)) | dict(self._delays(rows))
         rows = {number: row for number, row in rows.items() if number not in errors}
         plain = (*self._shared, self._scope.prefix + NOTICES)
         isolated = {at: row for at, row in rows.items() if row["language"] == "xscl" or row["stream"] not in plain}
@@ -99,13 +99,28 @@ class _Admission:
             for number in new[max(room, 0) :]:
                 yield number, exceeded("subscriptions", limit, "too many subscriptions")
 
+    def _delays(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
+        delays = {number: row["delay_seconds"] for number, row in rows.items() if row["delay_seconds"] is not None}
+        longest, most = self._quotas.delay_seconds, self._quotas.subscriptions
+        is_full = bool(delays) and self._holdings.replaced(self._scope.prefix) > most
+        for number, seconds in delays.items():
+            if seconds > longest:
+                yield number, exceeded("delay_seconds", longest, "the delay is too long")
+            elif is_full:
+                yield number, exceeded("subscriptions", most, "too many replaced ones still wait for their delay")
+
     def _check_isolated(self, rows: dict[int, dict[str, Any]], replaced: set[str]) -> dict[int, SardonyxError]:
         """Joins, and readers of streams that only a join can feed."""
-        judge, errors = Broker(self._settings), {}
+        judge, most = Broker(self._settings), self._quotas.joins
         stored = [each.subscription for each in self._holdings.isolated(self._scope.prefix)]
+        known = {each.subscription_id for each in stored}
+        new = [number for number, row in rows.items() if row["subscription_id"] not in known]
+        errors: dict[int, SardonyxError] = {
+            number: exceeded("joins", most, "too many joins") for number in new[max(most - len(known), 0) :]
+        }
         kept = [each for each in stored if each.language == "xscl" and each.subscription_id not in replaced]
         judge.register_many([self._shown(each) for each in kept])
-        joins = {number: row for number, row in rows.items() if row["language"] == "xscl"}
+        joins = {number: row for number, row in rows.items() if row["language"] == "xscl" and number not in errors}
         for number, row in joins.items():
             fields = {name: row[name] for name in FIELDS} | {"stream": self._scope.shown(row["stream"] or _UNNAMED)}
             for _, _, refused in judge.index.register(pa.Table.from_pylist([fields], tabular.SCHEMA)):

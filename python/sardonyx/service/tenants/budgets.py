@@ -10,11 +10,11 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
-from sardonyx.service.tenants.quotas import within
 from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.matching import BrokerMatcher, Matches
@@ -43,25 +43,26 @@ def match_alone(settings: BrokerSettings, subscriptions: Sequence[Subscription],
 class FairMatcher:
     """A `Matcher` for one thread. Without tenants it is a `BrokerMatcher`.
 
-    `stored_id` turns the broker's ids into those of the store. `before_work` is called with `due` if that is not
-    empty and more is to be matched; it must remove those subscriptions from the broker, or raise.
+    `withhold` gets the subscriptions to suspend, by the broker's id and with the reason, and must remove them from the
+    broker. `stored_id` turns the broker's ids into those of the store. Undecided pairs for which `counts` is false
+    are not held against anybody. With `only_filters` the broker's joins get no documents.
     """
 
     def __init__(
         self,
         broker: Broker,
         tenants: Tenants,
-        before_work: Callable[[dict[str, str]], None],
+        withhold: Callable[[dict[str, str]], None],
         stored_id: Callable[[str], str] = str,
+        counts: Callable[[str, Document], bool] = lambda _subscription_id, _document: True,
+        *,
+        only_filters: bool = False,
     ) -> None:
-        self._broker, self._tenants, self._before_work, self._stored_id = broker, tenants, before_work, stored_id
-        self._match = BrokerMatcher(broker)
-        self._settings = tenants.settings
-        self._most_shares = max(1, self._settings.broker.limits.cost_limit // self._settings.quotas.cost_limit)
-        self._shares, self._calm = self._most_shares, 0
-        self._chunk, self._generation = _SMALLEST_CHUNK, -1
-        self.due: dict[str, str] = {}
-        """The subscriptions to suspend, by the broker's id, with the reason. The caller empties it."""
+        self._broker, self._tenants, self._withhold = broker, tenants, withhold
+        self._stored_id, self._counts = stored_id, counts
+        self._match = partial(Matches.of_batch, broker) if only_filters else BrokerMatcher(broker)
+        self._shares = self._most_shares = 1
+        self._chunk, self._generation, self._calm = _SMALLEST_CHUNK, -1, 0
 
     def __call__(self, documents: Sequence[Document]) -> Matches:
         """Match documents with distinct ids."""
@@ -69,10 +70,12 @@ class FairMatcher:
             return self._match(documents)
         if self._generation != self._broker.generation:
             self._chunk, self._generation = _SMALLEST_CHUNK, self._broker.generation
+        most = max(1, self._tenants.settings.broker.limits.cost_limit // self._tenants.lowest_cost_limit)
+        if most != self._most_shares:
+            self._shares = self._most_shares = most
         found, start = Matches(), 0
         while chunk := documents[start : start + self._chunk]:
             start += len(chunk)
-            self.pause()
             matches = self._match(chunk, self._shares)
             if any(letter.kind == "cost_limit" for letter in matches.letters):
                 self._chunk, self._calm = _SMALLEST_CHUNK, 0
@@ -84,11 +87,6 @@ class FairMatcher:
             found.extend(matches)
         return found
 
-    def pause(self) -> None:
-        """Call `before_work` if a suspension is due."""
-        if self.due:
-            self._before_work(self.due)
-
     def _settle(self, matches: Matches, chunk: Sequence[Document]) -> None:
         """Replace the letters of the first pass by what their owners' budgets decide."""
         documents = {each.document_id: each for each in (*matches.derived, *chunk)}
@@ -99,7 +97,6 @@ class FairMatcher:
             (undecided.setdefault(str(letter.document_id), []) if is_open else letters).append(letter)
         notifications, was_only_crowded = list(matches.notifications), bool(undecided)
         for name, own in undecided.items():
-            self.pause()
             results, left = self._decide(documents[name], own)
             letters += left
             was_only_crowded = was_only_crowded and not any(each.kind == "cost_limit" for each in left)
@@ -110,7 +107,7 @@ class FairMatcher:
                 ids, stream = self._broker.notification_ids, documents[name].stream
                 notifications += [Notification(name, who, ids.make(name, who, stream), results[who]) for who in results]
         matches.letters, matches.notifications = letters, notifications
-        if was_only_crowded:
+        if was_only_crowded and self._generation == self._broker.generation:
             self._shares = max(1, self._shares // 2)
 
     def _decide(self, document: Document, letters: list[DeadLetter]) -> tuple[dict[str, str | None], list[DeadLetter]]:
@@ -119,7 +116,7 @@ class FairMatcher:
         for name in list(left):
             try:
                 subscription = self._broker[name]
-            except UnknownSubscriptionError:
+            except UnknownSubscriptionError:  # removed or suspended since the first pass
                 del left[name]
             else:
                 if subscription.language != "xscl":  # the operator's, which had their whole budget
@@ -143,21 +140,21 @@ class FairMatcher:
             elif rest and (quotas := rest[0][0].quotas) is not None:
                 ids = {self._stored_id(each.subscription_id): each.subscription_id for each in rest[0][1]}
                 key = (document.stream, hash(document.payload), document.document_id)
-                due = self._tenants.strikes.add(ids, key, "cost_limit", quotas.cost_limit)
-                self.due |= {ids[name]: reason for name, reason in due.items()}
+                counted = [name for name, own in ids.items() if self._counts(own, document)]
+                due = self._tenants.strikes.add(counted, key, "cost_limit", quotas.cost_limit)
+                if due:
+                    self._withhold({ids[name]: reason for name, reason in due.items()})
                 for name in ids.values():
                     cause = f"your subscriptions together exceed quotas.cost_limit; {left[name].message}"
                     left[name] = replace(left[name], message=cause)
         return results, list(left.values())
 
     def _pass(self, owners: _Owners, subscriptions: list[Subscription], document: Document) -> Matches:
-        if len(owners) > 1:
-            settings = within(self._settings.broker, self._settings.quotas, len(document.payload or b""))
-            return match_alone(settings, subscriptions, document)
-        ((owner, _),), started = owners, time.thread_time()
-        found = match_alone(owner.budget(len(document.payload or b"")), subscriptions, document)
-        if owner.throttle is not None and found.letters:
-            owner.throttle.charge(_CHARGED * (time.thread_time() - started))
+        size, started = len(document.payload or b""), time.thread_time()
+        budgets = (owner.budget(size) for owner, _ in owners)
+        found = match_alone(min(budgets, key=lambda each: each.limits.cost_limit), subscriptions, document)
+        if len(owners) == 1 and found.letters and (throttle := owners[0][0].throttle) is not None:
+            throttle.charge(_CHARGED * (time.thread_time() - started))
         return found
 
     def _by_owner(self, subscriptions: Sequence[Subscription]) -> _Owners:

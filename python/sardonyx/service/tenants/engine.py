@@ -84,6 +84,13 @@ class JoinEngine:
         self.patterns = self._patterns(rows)
         return True
 
+    def withhold(self, subscription_id: str) -> None:
+        """Remove a subscription ahead of the next `update`."""
+        if subscription_id in self.versions:
+            self._broker.unregister(subscription_id)
+            self.versions = {**self.versions, subscription_id: -1}
+            self.extents = {name: each for name, each in self.extents.items() if name != subscription_id}
+
     def _patterns(self, rows: Sequence[Isolated]) -> dict[str, Pattern]:
         joins = [each.subscription for each in rows if each.subscription.subscription_id in self.extents]
         table = pa.Table.from_pylist(list(map(tabular.row_of, joins)), tabular.SCHEMA)
@@ -105,7 +112,7 @@ class JoinEngine:
         """
         held, now = dict.fromkeys(self.extents, 0.0), time.monotonic()
         for pattern in self.patterns.values():
-            for name in pattern.joins:
+            for name in held.keys() & pattern.joins:
                 share = min(1, self.extents[name].window_seconds / max(now - pattern.since, 1e-6))
                 held[name] += pattern.matched_bytes * share
         ranks = {name: (size, self.extents[name].window_seconds) for name, size in held.items()}
@@ -124,3 +131,7 @@ class JoinEngine:
             letters += (each for each in report.dead_letters(names) if each.subscription_id is not None)
         derived = [replace(each, stream=f"{self.owner.scope.prefix}{each.stream}") for each in joined.derived]
         return Matches(notifications=notifications, letters=letters, derived=derived)
+
+    def mark_earlier(self, matches: Matches, documents: Sequence[Document]) -> None:
+        """`Matches.mark_earlier`, given all new documents that it has had."""
+        matches.mark_earlier(self._broker, documents)

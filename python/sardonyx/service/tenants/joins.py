@@ -6,6 +6,7 @@ One shared index of the joins' patterns says which tenants a document concerns, 
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
@@ -53,8 +54,6 @@ class TenantJoins:
         self._uncommitted: set[str] = set()
         self._covered = self._advanced = history.last_document(self._store)
         """The last document that the state reflects, and the last that all snapshots are known to."""
-        self.due: dict[str, str] = {}
-        """The subscriptions to suspend, with the reason. The caller empties it."""
         by_prefix: dict[str, list[Isolated]] = {}
         for each in Holdings(self._store).isolated():
             by_prefix.setdefault(prefix_in(each.subscription.subscription_id), []).append(each)
@@ -90,9 +89,13 @@ class TenantJoins:
     def reload(self, prefixes: Collection[str]) -> None:
         """Apply the stored subscriptions and quotas of some tenants. New joins have met no earlier document."""
         self._catch_up()
+        started = time.perf_counter()
         for prefix in prefixes:
             self._update(prefix, Holdings(self._store).isolated(prefix))
         self.save(prefixes)
+        # Everybody's documents have waited for this.
+        for throttle in filter(None, (self._tenants.owner_of(prefix).throttle for prefix in prefixes)):
+            throttle.charge((time.perf_counter() - started) / len(prefixes))
 
     def _catch_up(self) -> None:
         """A snapshot must cover what other processes have stored, or it could replace a better one of theirs."""
@@ -141,27 +144,34 @@ class TenantJoins:
             self._engines[prefix].patterns[name].matched_bytes += len(documents[at].payload or b"")
         return {prefix: sorted(positions) for prefix, positions in sorted(found.items())}
 
-    def publish(self, documents: Sequence[Document], before_work: Callable[[dict[str, str]], None]) -> Matches:
-        """Join new documents; `commit` or `repair` must follow. `before_work` is that of `FairMatcher`."""
+    def publish(self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]) -> Matches:
+        """Join new documents; `commit` or `repair` must follow. `withhold` is that of `FairMatcher`."""
         found = Matches()
         for prefix, positions in self._route(documents).items() if self._engines and documents else ():
-            engine = self._engines[prefix]
-            for start in range(0, len(positions), _AT_A_TIME):
-                if self.due:
-                    before_work(self.due)
+            engine, own = self._engines[prefix], [documents[at] for at in positions]
+            for start in range(0, len(own), _AT_A_TIME):
                 self._uncommitted.add(prefix)
-                matches = engine.publish([documents[at] for at in positions[start : start + _AT_A_TIME]])
-                matches.letters = [self._strike(engine, each) for each in matches.letters]
+                matches = engine.publish(own[start : start + _AT_A_TIME])
+                engine.mark_earlier(matches, own)
+                due: dict[str, str] = {}
+                matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+                withhold(due)
                 found.extend(matches)
         return found
 
-    def _strike(self, engine: JoinEngine, letter: DeadLetter) -> DeadLetter:
+    def withhold(self, subscription_ids: Iterable[str]) -> None:
+        """Stop matching those of some subscriptions that are here, until their tenant's `reload`."""
+        for name in subscription_ids:
+            if (engine := self._engines.get(prefix_in(name))) is not None:
+                engine.withhold(name)
+
+    def _strike(self, engine: JoinEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
         """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
         quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
         if quota is not None:
             is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
             names = [str(letter.subscription_id)] if is_named else engine.largest()
-            self.due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
+            due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
             letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 

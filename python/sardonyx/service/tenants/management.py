@@ -43,7 +43,7 @@ def _put(service: Service, tenant: Tenant) -> Account:
     lost = set(former.streams if former else ()).difference(tenant.streams)
     with service.store.writing() as connection:
         tenant, holdings = tenants.save(connection, tenant, service.clock.now()), Holdings(connection)
-        if former is None and (name := holdings.clash(scope)):
+        if former is None and (name := holdings.clash(scope) or _configured(service, scope)):
             raise SettingsError(f"the store has the id {name!r}, which the tenant would own; choose another name")
         readers = holdings.readers(scope.prefix, lost) if lost else []
         readers += [name for name, each in joins.items() if lost.intersection(each.reads)]
@@ -72,6 +72,10 @@ async def remove(service: Service, tenant_id: str) -> bool:
         await asyncio.to_thread(tenants.delete, service.store, tenant_id)
         service.tenants.forget(tenant_id)
     return True
+
+
+def _configured(service: Service, scope: Scope) -> str | None:
+    return next((name for name in service.settings.streams if name.startswith(scope.prefix)), None)
 
 
 def _unregister_all(service: Service, account: Account) -> None:

@@ -29,6 +29,9 @@ class Quotas(Settings, frozen=True):
 
     subscriptions: int = Field(default=10_000, ge=0, le=10**9, description="Subscriptions, suspended ones included.")
     endpoints: int = Field(default=100, ge=0, le=10**9, description="Endpoints.")
+    joins: int = Field(
+        default=100, ge=0, le=10**9, description="Of the subscriptions: joins, and readers of its derived streams."
+    )
     keys: int = Field(default=100, ge=0, le=10**9, description="API keys, without browser sessions and feed keys.")
     event_streams: int = Field(default=100, ge=0, le=10**9, description="Event streams that are open at once.")
     requests_per_second: float = Field(
@@ -46,6 +49,9 @@ class Quotas(Settings, frozen=True):
         le=10**12,
         description="`broker.limits.cost_limit` for its subscriptions together. For filters and transformations it "
         "applies per MiB of a larger document.",
+    )
+    delay_seconds: float = Field(
+        default=86_400, ge=0, le=10**12, description="The longest delay. Retention may keep all documents that long."
     )
     join_window_seconds: float | None = Field(
         default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
@@ -68,10 +74,13 @@ def within(settings: BrokerSettings, quotas: Quotas, document_bytes: int = 0) ->
     """Broker settings with a tenant's budgets, for a document of some size."""
     most = max(quotas.cost_limit, settings.limits.cost_limit)
     cost = min(quotas.cost_limit * max(1, math.ceil(document_bytes / _MIB)), most)
+    output = settings.limits.output_bytes * cost // most
     memory = min(settings.joins.memory_bytes, quotas.join_state_bytes // 16)
     return settings.model_copy(
         update={
-            "limits": settings.limits.model_copy(update={"cost_limit": cost}),
+            "limits": settings.limits.model_copy(
+                update={"cost_limit": cost, "output_bytes": max(output, min(_MIB, settings.limits.output_bytes))}
+            ),
             "joins": settings.joins.model_copy(update={"state_bytes": quotas.join_state_bytes, "memory_bytes": memory}),
         }
     )

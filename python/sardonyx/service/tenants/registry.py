@@ -65,6 +65,8 @@ class Tenants:
         self.operator = Owner(settings)
         self.strikes = Strikes(clock)
         self.changing = asyncio.Lock()
+        self.lowest_cost_limit = settings.quotas.cost_limit
+        """Of all tenants since the start."""
         self._owners: dict[str, Owner] = {}
         self.load(store)
 
@@ -113,6 +115,7 @@ class Tenants:
             throttle = Throttle(quotas, self._clock)
         else:
             throttle.configure(quotas)
+        self.lowest_cost_limit = min(self.lowest_cost_limit, quotas.cost_limit)
         self._owners[tenant.tenant_id] = Owner(self.settings, Scope(tenant), quotas, throttle)
 
     def forget(self, tenant_id: str) -> None:

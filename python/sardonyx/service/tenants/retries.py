@@ -2,32 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Document, Subscription
-from sardonyx.service.formats.recipients import DraftRecipient
+from sardonyx.model import Document
+from sardonyx.service.areas.selection import Areas
+from sardonyx.service.formats.recipients import Recipients
+from sardonyx.service.formats.references import References, Streams
 from sardonyx.service.tenants.budgets import match_alone
 from sardonyx.service.tenants.registry import Owner
-from sardonyx.store.notifications import resolve_letter
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.notifications import resolving
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 
 __all__ = ["retry"]
 
 
-def retry(
-    queries: Queries,
-    owner: Owner,
-    recipient_of: Callable[[Subscription, str | None], DraftRecipient],
-    number: int,
-    generation: int,
-) -> Published | None:
+def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:
     """Decide the pair of a dead letter by the subscription's current query, alone on the owner's budget.
 
     None if the letter is about no such pair. If it is decided, the letter is deleted and a match is notified, once;
-    otherwise the result is `refused`. Raises `InvalidFieldError`.
+    so are the updates and cancellations that came since. Otherwise the result is `refused`.
+    Raises `InvalidFieldError`.
     """
     letter = queries.dead_letter(number)
     stored = queries.document(letter.document or 0) if letter is not None and letter.can_retry else None
@@ -43,12 +40,21 @@ def retry(
         raise InvalidFieldError("a join cannot be retried, since its state has moved on", subscription_id=name)
     document = Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
     found = match_alone(owner.budget(stored.size), [known.subscription], document)
-    recipient = recipient_of(known.subscription, known.area)
-    is_match = bool(found.ids[document.document_id]) and recipient.is_in_area(document, stored.number)
     published = Published(stored.document_id, stored.stream, generation, stored.number)
     if found.letters:
         return replace(published, refused=found.letters[0], dead_letter=number)
-    result = found.results[document.document_id].get(name)
-    rows = [(stored.number, stored.document_id, queries.scope.stored(name), result, None)] if is_match else []
-    resolve_letter(queries.store, number, rows)
-    return replace(published, subscriptions=(name,) if is_match else ())
+    subscription = replace(known.subscription, subscription_id=queries.scope.stored(name))
+    areas, stored_id = Areas(), subscription.subscription_id
+    areas.update({stored_id: known.area})
+    with resolving(queries.store, number) as connection:
+        if connection is None or not found.ids[document.document_id]:
+            return published
+        lookup = Lookup(connection)
+        recipients = Recipients(References(streams, lookup), areas, {stored_id: subscription}.get)
+        if stored_id not in recipients.select(document, [stored_id]):
+            return published
+        if stored_id not in lookup.recipients(stored.number):
+            result = found.results[document.document_id].get(name)
+            lookup.notify([(stored.number, stored.document_id, stored_id, result, None)])
+            recipients.forward()
+    return replace(published, subscriptions=(name,))

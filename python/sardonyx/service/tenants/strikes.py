@@ -40,6 +40,11 @@ class Strikes:
         with self._changing:
             self._documents.pop(subscription_id, None)
 
+    def forgive_all(self, prefix: str) -> None:
+        """Forget the strikes of all subscriptions with a prefix, any of which an import may have changed."""
+        with self._changing:
+            self._documents = {name: own for name, own in self._documents.items() if not name.startswith(prefix)}
+
     def expire(self) -> None:
         """Forget strikes that no longer count."""
         oldest = self._clock.now() - _PERIOD

@@ -42,7 +42,9 @@ def activity(queries: Queries, now: datetime | None = None, span: timedelta = ti
     since = now - span
     scope = queries.scope
     is_own = scope.owns(_notification.subscription_id)
-    has_matched = sa.exists().where(_notification.document == _document.number, is_own)
+    has_matched = sa.exists().where(
+        _notification.document == _document.number, scope.owns_row(_notification.subscription_id)
+    )
     newest = scope.newest_documents(sa.select(_document.received_at, has_matched), None, MANY)
     with queries.store.reading() as connection:
         rows = [(moment, bool(matched)) for moment, matched in connection.execute(newest)]

@@ -81,7 +81,7 @@ class Queries:
         return sa.select(*columns or [tables.endpoint, _WAITING]).where(self.scope.owns(_endpoint.endpoint_id))
 
     def _document_columns(self) -> tuple[Any, ...]:
-        notified = _NOTIFIED.where(self.scope.owns(_notification.subscription_id))
+        notified = _NOTIFIED.where(self.scope.owns_row(_notification.subscription_id))
         return (*_DOCUMENT, notified.scalar_subquery().label("notifications"))
 
     def _as_subscription(self, row: Any) -> StoredSubscription:
@@ -154,7 +154,7 @@ class Queries:
         if numbers is not None:
             conditions.append(_document.number.in_(numbers))
         if only_matched:
-            is_own = self.scope.owns(_notification.subscription_id)
+            is_own = self.scope.owns_row(_notification.subscription_id)
             conditions.append(sa.exists().where(_notification.document == _document.number, is_own))
         asked = self.scope.newest_documents(sa.select(*self._document_columns()), stream, limit, *conditions)
         with self.store.reading() as connection:
@@ -179,7 +179,7 @@ class Queries:
             _document.stream == self.scope.stored_stream(stream or ""), _document.document_id == document_id
         )
         with self.store.reading() as connection:
-            number: int | None = connection.scalar(asked)
+            number: int | None = connection.scalar(asked.where(self.scope.documents()))
         return number
 
     def payloads(self, numbers: Sequence[int]) -> dict[int, bytes]:
@@ -248,7 +248,8 @@ class Queries:
         """Notifications behind a place in the log, in its order, or the `newest` first."""
         asked = sa.select(tables.notification).where(_notification.number > after)
         if subscription_id is None and endpoint is None:  # these have the prefix, and better indexes
-            asked = asked.where(self.scope.owns(_notification.subscription_id))
+            owns = self.scope.owns if document is None else self.scope.owns_row
+            asked = asked.where(owns(_notification.subscription_id))
         for column, value in (
             (_notification.subscription_id, self.scope.stored(subscription_id)),
             (_notification.endpoint, self.scope.stored(endpoint)),

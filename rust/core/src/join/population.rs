@@ -209,6 +209,14 @@ impl Population {
         }
     }
 
+    /// The stream that the last block of a subscription reads; None if it reads every one.
+    pub fn last_block_stream(&self, subscription: &Subscription) -> Option<&str> {
+        match &self.parts.sources[self.queries[subscription.last_step()].key.right].kind {
+            SourceKind::Pattern { stream, .. } => stream.as_deref(),
+            SourceKind::Found(_) => None,
+        }
+    }
+
     /// Whether any subscription publishes its results.
     pub fn publishes(&self) -> bool {
         self.publishers > 0
