@@ -99,13 +99,16 @@ def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     assert "@b:0" in operator.publish("shop", "resumed", ORDER)["subscriptions"]
 
 
-def test_many_tenants_together_may_cost_more_than_the_first_pass(site):
-    operator = site.start(**SMALL)
-    for n in range(40):
-        site.tenant(f"t{n}").subscribe("twice", f"{DUPLICATE}[sku != 'x{n}']")
+@pytest.mark.parametrize("count", [20, 150])
+def test_many_tenants_together_may_cost_more_than_the_first_pass(site, count):
+    operator = site.start(quotas=SMALL["quotas"])
+    site.tenant("frugal", cost_limit=1000)
+    for n in range(count):
+        operator.ok("PUT", f"/v1/tenants/{n}", {"streams": ["shop"]})
+    operator.load([{"id": f"@{n}:s", "query": f"{DUPLICATE}[sku != 'x{n}']", "stream": "shop"} for n in range(count)])
     for name in "1234":
         published = operator.publish("shop", name, ORDER)
-        assert (published["notifications"], published.get("undecided")) == (40, None)
+        assert (published["notifications"], published.get("undecided")) == (count, None)
 
 
 def test_strikes_expire_and_the_operators_subscriptions_are_never_suspended(site):

@@ -8,7 +8,8 @@ an answer, and whoever fails alone, on a budget of its own, is the cause.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -21,16 +22,20 @@ from sardonyx.store.matching import BrokerMatcher, Matches
 
 __all__ = ["FairMatcher", "match_alone"]
 
-_PASSES = 48
+_SUSPECTS = 8
+"""Tenants with the most undecided subscriptions, who are always examined."""
+_FEW_OWNERS, _FEW_SUBSCRIPTIONS = 24, 2_000
+"""If more are undecided besides, the whole budget of the shared index is cheaper for them than further passes."""
+_PASSES = 2 * (_SUSPECTS + _FEW_OWNERS)
 """Further passes over one document; what they leave undecided can be retried."""
 _SMALLEST_CHUNK, _LARGEST_CHUNK = 8, 256
 """Documents that are matched before anybody can be suspended; it grows while nothing changes."""
 _CALM_DOCUMENTS = 1000
-"""After so many that needed one pass, a first pass that was given more gets less again."""
+"""After so many that needed one pass, a first pass that was given more gets less again. Each failed try doubles it."""
 _CHARGED = 3
 """The cause also pays for the shared passes, each of which cost about as much as its own."""
 
-_Owners = list[tuple[Owner, list[Subscription]]]
+_Owners = list[tuple[Owner, list[str]]]
 
 
 def match_alone(settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document) -> Matches:
@@ -63,6 +68,7 @@ class FairMatcher:
         self._match = partial(Matches.of_batch, broker) if only_filters else BrokerMatcher(broker)
         self._shares = self._most_shares = 1
         self._chunk, self._generation, self._calm = _SMALLEST_CHUNK, -1, 0
+        self._patience = _CALM_DOCUMENTS
 
     def __call__(self, documents: Sequence[Document]) -> Matches:
         """Match documents with distinct ids."""
@@ -82,7 +88,7 @@ class FairMatcher:
                 self._settle(matches, chunk)
             else:
                 self._chunk, self._calm = min(2 * self._chunk, _LARGEST_CHUNK), self._calm + len(chunk)
-                if self._calm >= _CALM_DOCUMENTS:
+                if self._calm >= self._patience:
                     self._shares, self._calm = min(2 * self._shares, self._most_shares), 0
             found.extend(matches)
         return found
@@ -108,48 +114,56 @@ class FairMatcher:
                 notifications += [Notification(name, who, ids.make(name, who, stream), results[who]) for who in results]
         matches.letters, matches.notifications = letters, notifications
         if was_only_crowded and self._generation == self._broker.generation:
-            self._shares = max(1, self._shares // 2)
+            self._shares = max(1, self._shares // 4)
+            self._patience = min(2 * self._patience, 1024 * _CALM_DOCUMENTS)
 
     def _decide(self, document: Document, letters: list[DeadLetter]) -> tuple[dict[str, str | None], list[DeadLetter]]:
         """The subscriptions that match after all, with their results, and the letters that remain."""
-        subscriptions, left = [], {str(each.subscription_id): each for each in letters}
-        for name in list(left):
-            try:
-                subscription = self._broker[name]
-            except UnknownSubscriptionError:  # removed or suspended since the first pass
-                del left[name]
-            else:
-                if subscription.language != "xscl":  # the operator's, which had their whole budget
-                    subscriptions.append(subscription)
+        left = {str(each.subscription_id): each for each in letters}
         results: dict[str, str | None] = {}
-        groups = [self._by_owner(subscriptions)] if subscriptions else []
+
+        def take(found: Matches, tried: set[str]) -> _Owners:
+            """Note what a pass says of some subscriptions; returns those that are still undecided."""
+            made = found.results[document.document_id]
+            results.update((name, made.get(name)) for name in found.ids[document.document_id] if name in tried)
+            for name in tried:
+                del left[name]
+            failed = [each for each in found.letters if each.subscription_id in tried]
+            left.update((str(each.subscription_id), each) for each in failed)
+            return self._by_owner(str(each.subscription_id) for each in failed if each.kind == "cost_limit")
+
+        # The operator's joins had their whole budget.
+        owners = self._by_owner(name for name in left if self._broker.index.join_extent(name) is None)
+        suspects = [each for each in owners if each[0].quotas is not None][-_SUSPECTS:]
+        crowd = [each for each in owners if each not in suspects]
+        if len(crowd) > _FEW_OWNERS or len(_names(crowd)) > _FEW_SUBSCRIPTIONS:
+            crowd = take(Matches.of_batch(self._broker, [document]), _names(crowd))
+        groups = [group for group in (crowd, suspects) if group]
         for _ in range(_PASSES):
             if not groups:
                 break
             owners = groups.pop()
-            tried = [each for _, own in owners for each in own]
-            found = self._pass(owners, tried, document)
-            results |= {who: found.results[document.document_id].get(who) for who in found.ids[document.document_id]}
-            for each in tried:
-                del left[each.subscription_id]
-            left |= {str(each.subscription_id): each for each in found.letters}
-            failed = {each.subscription_id for each in found.letters if each.kind == "cost_limit"}
-            rest = self._by_owner([each for each in tried if each.subscription_id in failed])
+            rest = take(self._pass(owners, document), _names(owners))
             if len(owners) > 1:
                 groups += filter(None, (rest[len(rest) // 2 :], rest[: len(rest) // 2]))
             elif rest and (quotas := rest[0][0].quotas) is not None:
-                ids = {self._stored_id(each.subscription_id): each.subscription_id for each in rest[0][1]}
-                key = (document.stream, hash(document.payload), document.document_id)
-                counted = [name for name, own in ids.items() if self._counts(own, document)]
-                due = self._tenants.strikes.add(counted, key, "cost_limit", quotas.cost_limit)
-                if due:
-                    self._withhold({ids[name]: reason for name, reason in due.items()})
-                for name in ids.values():
+                self._strike(rest[0][1], document, quotas.cost_limit)
+                for name in rest[0][1]:
                     cause = f"your subscriptions together exceed quotas.cost_limit; {left[name].message}"
                     left[name] = replace(left[name], message=cause)
         return results, list(left.values())
 
-    def _pass(self, owners: _Owners, subscriptions: list[Subscription], document: Document) -> Matches:
+    def _strike(self, names: Sequence[str], document: Document, limit: int) -> None:
+        ids = {self._stored_id(name): name for name in names if self._counts(name, document)}
+        key = (document.stream, hash(document.payload), document.document_id)
+        if due := self._tenants.strikes.add(ids, key, "cost_limit", limit):
+            self._withhold({ids[name]: reason for name, reason in due.items()})
+
+    def _pass(self, owners: _Owners, document: Document) -> Matches:
+        subscriptions = []
+        for name in (name for _, own in owners for name in own):
+            with suppress(UnknownSubscriptionError):  # removed or suspended since the first pass
+                subscriptions.append(self._broker[name])
         size, started = len(document.payload or b""), time.thread_time()
         budgets = (owner.budget(size) for owner, _ in owners)
         found = match_alone(min(budgets, key=lambda each: each.limits.cost_limit), subscriptions, document)
@@ -157,10 +171,14 @@ class FairMatcher:
             throttle.charge(_CHARGED * (time.thread_time() - started))
         return found
 
-    def _by_owner(self, subscriptions: Sequence[Subscription]) -> _Owners:
+    def _by_owner(self, names: Iterable[str]) -> _Owners:
         """Those with the fewest first: they are the likeliest to have been crowded out."""
-        found: dict[str, tuple[Owner, list[Subscription]]] = {}
-        for each in subscriptions:
-            owner = self._tenants.owner_of(self._stored_id(each.subscription_id))
-            found.setdefault(owner.scope.prefix, (owner, []))[1].append(each)
+        found: dict[str, tuple[Owner, list[str]]] = {}
+        for name in names:
+            owner = self._tenants.owner_of(self._stored_id(name))
+            found.setdefault(owner.scope.prefix, (owner, []))[1].append(name)
         return sorted(found.values(), key=lambda each: (len(each[1]), each[0].scope.prefix))
+
+
+def _names(owners: _Owners) -> set[str]:
+    return {name for _, own in owners for name in own}
