@@ -11,7 +11,11 @@ PYTHON ?= $(shell for each in python3 python3.14 python3.13 python3.12 python3.1
 LOCKED := PIP_CONSTRAINT=constraints.txt PIP_QUIET=1
 PIP_INSTALL := $(LOCKED) $(BIN)/python -m pip install
 # Prerequisites are made in their order, also with --jobs: what is missing is told before the long build.
+ifndef OVERLAP
 .NOTPARALLEL:
+endif
+# Without the job server of make, whose two jobs would be all that cargo may use.
+CARGO := MAKEFLAGS= cargo
 
 PYTEST := $(BIN)/python -m pytest
 
@@ -40,7 +44,7 @@ $(VENV)/.profile-$(PROFILE): | $(VENV)/bin/python
 # It is an editable install: Python files need no reinstall. Pip adds the extras, as maturin cannot follow one extra that names another.
 $(VENV)/.installed: $(VENV)/.created $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
 	@echo 'Building the matching core, and installing Spark: 3 to 6 minutes the first time.'
-	$(LOCKED) VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
+	$(LOCKED) MAKEFLAGS= VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
 	$(PIP_INSTALL) 'sardonyx[spark,service]'
 	@touch $@
 
@@ -90,7 +94,9 @@ wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on
 	dist/try/bin/sardonyx --version
 	rm -rf dist/try
 
-test: java browser pgbouncer install lint types rust-test ## everything: lint, types, Rust tests, all Python tests (half an hour the first time, a third of it building)
+# Most of the release build uses one core, so the Rust tests are built meanwhile.
+test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (40 minutes the first time on two cores)
+	$(MAKE) --jobs=2 --no-print-directory OVERLAP=1 install rust-test lint types
 	$(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto --dist loadfile
 	$(PYTEST) -m 'not soak and (spark or alone)'
 
@@ -113,7 +119,7 @@ lint: install ## formatting and lints of Python and Rust, and the import layers
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports --no-cache
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
+	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
 
 types: install ## strict types of the package, and the stub of the core against the built core
 	$(BIN)/mypy
@@ -124,7 +130,7 @@ types: install ## strict types of the package, and the stub of the core against 
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
 
 rust-test: ## the tests of the Rust core and of the XPush machine (the bindings are tested from Python)
-	cargo test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+	$(CARGO) test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes

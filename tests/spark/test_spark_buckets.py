@@ -31,12 +31,12 @@ SHIPPED = "/order[id->a] JOIN{a = b, 1 d} /ship[id->b]"
 needs_spark_4 = pytest.mark.skipif(SPARK < (4, 0), reason="streams join on the executors from Spark 4.0 on")
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 @pytest.mark.timeout(1800)
 @needs_spark_4
 @pytest.mark.parametrize(
     ("stream", "executor_dies", "driver_dies"),
-    [((0, 4, 60), [1], [2]), pytest.param((5, 30, 80), [3, 11, 12, 25, "table"], [0, 12, 21], marks=pytest.mark.soak)],
+    [((0, 4, 60), [1], [2]), ((5, 30, 80), [3, 11, 12, 25, "table"], [0, 12, 21])],
 )
 def test_mixed_joins_on_a_cluster_that_loses_executors_and_drivers(tmp_path, stream, executor_dies, driver_dies):
     home, batches, oracle, wanted = tmp_path / "home", list(mixed_stream(*stream)), Oracle(SETTINGS), {}
