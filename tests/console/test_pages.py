@@ -193,7 +193,7 @@ def test_a_subscription_is_made_with_the_keyboard_alone(signed_in: Browser, serv
     go_to("#query")
     ActionChains(signed_in.driver).send_keys("//cap:info").perform()
     go_to("#subscription_id")
-    ActionChains(signed_in.driver).send_keys("by keyboard", Keys.TAB, Keys.TAB, Keys.ENTER).perform()
+    ActionChains(signed_in.driver).send_keys("by keyboard", Keys.TAB, Keys.TAB, Keys.TAB, Keys.ENTER).perform()
     signed_in.wait_for("by keyboard", "h1")
 
 

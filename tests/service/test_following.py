@@ -15,7 +15,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.service import Service
 from sardonyx.service.access import bodies
-from sardonyx.service.operations import server as running
+from sardonyx.service.operations import listener
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, make
 
@@ -160,7 +160,7 @@ def test_conditional_requests_for_a_feed(service, client):
 def test_requests_that_are_too_large_or_too_slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are refused, and the service goes on."""
     monkeypatch.setattr(bodies, "_SILENT_SECONDS", 0.2)
-    monkeypatch.setattr(running, "_HEADER_SECONDS", 0.2)
+    monkeypatch.setattr(listener, "_HEADER_SECONDS", 0.2)
 
     async def run() -> None:
         async with listening(make(tmp_path, broker={"limits": {"document_bytes": 1000}})) as client:

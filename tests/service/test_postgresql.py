@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import uuid
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -245,3 +246,21 @@ def test_the_pooled_claim_outlives_transaction_timeout(database: str, tmp_path: 
         timeout = claim._lock._connection.execute("SHOW transaction_timeout").fetchall()
         claim.release()
     assert timeout == [("0",)]
+
+
+def test_the_guides_statement_makes_numbers_jump_after_a_restore(opened: Open, database: str, repository: Path) -> None:
+    (statement,) = re.findall(r"`(SELECT setval.*?)`", (repository / "docs" / "guides" / "service.md").read_text())
+
+    async def publish(name: str, after: int) -> int:
+        async with opened(store=database) as service:
+            service.register(Subscription("all", "/*"))
+            follower = service.log.follow(after=after)
+            await service.publish(Document(name, "<a/>"))
+            (entry,) = await follower.take()
+            await service.watch()
+            assert service.subscription("all").match_count == int(name)
+            return entry.number
+
+    assert asyncio.run(publish("1", 0)) == 1
+    sql(database, statement)
+    assert 10**15 < asyncio.run(publish("2", 5)) < 2**53

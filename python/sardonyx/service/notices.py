@@ -67,8 +67,10 @@ class Notices:
     async def _report(self, owner: Owner, group: Sequence[Suspension]) -> None:
         first = group[0]
         name = owner.scope.shown(first.subscription_id)
-        others = f", and so are {len(group) - 1:,} more" if len(group) > 1 else ""
-        text = f"The subscription {name} is suspended{others}: {first.reason}. Register it again to resume it."
+        others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
+        text = (
+            f"The subscription {name} is suspended{others}: {first.reason}. Once the cause is gone, register it again."
+        )
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
         told = {each.endpoint: each.subscription_id for each in reversed(group)}
         about = {"kind": "subscription-suspended", "subscription": name}

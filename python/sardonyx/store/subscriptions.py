@@ -319,6 +319,8 @@ class Registration:
                     values[name][row] = former
                 elif former is not None and values[name][row] is None:
                     cleared.setdefault(subscription_id, []).append(name)
+        for subscription_id in Holdings(connection).suspended().intersection(rows):
+            cleared.setdefault(subscription_id, []).append("suspension")
         return pa.table({name: values.get(name, table[name]) for name in _STAGED.names}, schema=_STAGED), cleared
 
     def _locator(self, staged: pa.Table) -> Callable[[int], str] | None:

@@ -65,6 +65,11 @@ class Holdings:
         parts = (subscription_ids[start : start + 1000] for start in range(0, len(subscription_ids), 1000))
         return {name for part in parts for (name,) in self._rows(sa.select(key).where(key.in_(part)))}
 
+    def suspended(self) -> set[str]:
+        """The suspended subscriptions."""
+        asked = sa.select(_subscription.subscription_id).where(_subscription.suspended_at.is_not(None))
+        return {name for (name,) in self._rows(asked)}
+
     def readers(self, prefix: str, streams: Collection[str]) -> list[str]:
         """A tenant's subscriptions whose `stream` is one of these."""
         key = _subscription.subscription_id

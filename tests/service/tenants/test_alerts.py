@@ -1,5 +1,8 @@
 """Areas, envelopes and cancellations keep tenants apart too."""
 
+import feedparser
+import pytest
+
 from sardonyx.profiles import Profile
 from tests.service.tenants.conftest import COSTLY
 
@@ -56,3 +59,33 @@ def test_a_retried_alert_is_followed_by_its_cancellation(site):
     a.subscribe("s", "/cap:alert[cap:msgType = 'Alert']")
     a.ok("POST", f"/v1/dead-letters/{a.get('/v1/dead-letters')[-1]['number']}")
     assert a.told("s") == [each["document_id"] for each in published]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "iso-8859-1", "utf-16"])
+def test_readers_get_the_part_of_an_alert_that_they_asked_for(site, encoding):
+    operator = site.start(**SETTINGS)
+    a = site.tenant("a", ["cap"])
+    blocks = [("Minor", "Nieselregen über Höhen", "10,10"), ("Severe", "Flood", "10,10"), ("Minor", "Fog", "47.6,9.2")]
+    content = "".join(
+        f"<info><severity>{severity}</severity><headline>{title}</headline><instruction>{title}: act</instruction>"
+        f"<area><circle>{at} 20</circle></area></info>"
+        for severity, title, at in blocks
+    )
+    a.subscribe("severe", "//cap:info[cap:severity = 'Severe']")
+    a.subscribe("here", "/cap:alert", area=HERE)
+    a.subscribe("all", "/cap:alert")
+    heads = ["<status>Actual</status>", "<status>Exercise</status>", "<status>Actual</status><msgType>Cancel</msgType>"]
+    for n, head in enumerate(heads):
+        operator.publish(
+            "cap", n, f"<?xml version='1.0' encoding='{encoding}'?>{alert(n, head + content)}".encode(encoding)
+        )
+    feeds = {
+        name: feedparser.parse(a.get(f"/v1/feed.atom?subscription_id={name}")) for name in ("severe", "here", "all")
+    }
+    assert [each.title for each in feeds["severe"].entries] == ["Cancelled: Flood", "Exercise: Flood", "Flood"]
+    shown = {name: (feed.entries[-1].title, feed.entries[-1].summary.splitlines()) for name, feed in feeds.items()}
+    assert shown == {
+        "severe": ("Flood", ["Flood: act"]),
+        "here": ("Fog", ["Fog: act"]),
+        "all": (blocks[0][1], [f"{blocks[0][1]}: act", "Flood", "Flood: act", "Fog", "Fog: act"]),
+    }

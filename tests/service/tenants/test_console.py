@@ -110,3 +110,17 @@ def test_the_try_page_offers_a_tenant_its_streams(site, streams):
         assert re.findall(r"<option( selected|)[^>]*>(\w+)", options) == [
             (" selected" * (at == 0), name) for at, name in enumerate([*streams, "notices"])
         ]
+
+
+def test_a_digest_is_chosen_on_the_page_of_queries(site):
+    site.start()
+    a = site.tenant("a")
+    form = {"query": "/a", "subscription_id": "s", "do": "save", "stream": "shop"}
+
+    def saved(**fields):
+        site.client.post("/try", data=form | fields, headers={"Authorization": f"Bearer {a.key}"})
+        return a.get("/v1/subscriptions/s")["delay_seconds"]
+
+    assert saved(delay="3600") == 3600
+    assert '<option value="3600" selected>' in a.get("/try?subscription=s")
+    assert [saved(changes="s", **fields) for fields in ({}, {"delay": "soon"}, {"delay": ""})] == [3600, 3600, None]

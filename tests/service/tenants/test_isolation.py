@@ -186,11 +186,11 @@ def test_notices_go_to_their_tenant(site):
     a.subscribe("j", "shop/a->a[k->x] JOIN{x = y, 1 h} news/b->b[k->y]", language="xscl")
     site.tenant("a", ["shop"])
     site.settle()
-    assert a.suspended() == dict.fromkeys(["news", "j"], "the operator has withdrawn a stream that it reads")
+    assert a.suspended() == dict.fromkeys(["news", "j"], "the operator withdrew the stream 'news'")
     assert operator.publish("news", "n1", "<b/>")["subscriptions"] == ["any"]
     (notice,) = a.get("/v1/notifications?subscription_id=notices")
     assert notice["stream"] == "notices"
-    assert "The subscription news is suspended, and so are 1 more" in notice["payload"]
+    assert "The subscription news is suspended, with 1 more" in notice["payload"]
     assert (len(a.told("news")), b.told("notices"), operator.told("any")) == (1, [], ["n1"])
 
 

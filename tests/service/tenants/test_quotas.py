@@ -34,6 +34,8 @@ def test_counts_and_windows_name_their_quota(site):
     usage = {"subscriptions": 3, "joins": 0, "endpoints": 1, "keys": 2, "event_streams": 0, "join_state_bytes": 0}
     assert a.get("/v1/tenant")["usage"] == usage
     assert operator.load([{"id": str(n), "query": "/b"} for n in range(5)])["registered"] == 5
+    assert operator.ok("PUT", "/v1/tenants/a", {"quotas": {}})["streams"] == ["shop"]
+    assert a.refused(413, "PUT", "/v1/subscriptions/0", {"query": 2**20 * "a"}).endswith("send less")
     assert "quotas.subs is no setting" in operator.refused(422, "PUT", "/v1/tenants/a", {"quotas": {"subs": 1}})
 
 
@@ -88,12 +90,13 @@ def test_the_cause_is_suspended_and_nobody_else_loses_a_notification(site, way):
     assert len(operator.suspended()) == 301
     assert hog.suspended()["made"] == "it exceeded quotas.cost_limit (200,000) on 3 documents within an hour"
     (notice,) = [each for each in hog.get("/v1/notifications?limit=1000") if each["stream"] == "notices"]
-    assert "and so are 300 more" in notice["payload"]
+    assert "with 300 more" in notice["payload"]
     assert hog.get("/v1/endpoints/hook")["waiting"] == 1
     assert len({each["document"] for each in operator.get("/v1/dead-letters?limit=1000")}) <= 3
     assert victims[1].get("/v1/dead-letters") == []
     operator = site.start(**SMALL)
     assert "undecided" not in operator.publish("shop", "after", ORDER)
+    assert "clear the suspension" in hog.load([{"id": "1", "query": "/order"}])["warnings"][0]
     hog.subscribe("0", "/order")
     assert "0" not in hog.suspended()
     assert "@b:0" in operator.publish("shop", "resumed", ORDER)["subscriptions"]
@@ -133,6 +136,7 @@ def test_an_undecided_pair_can_be_retried(site):
     a.load([{"id": name, "query": f"<r>{{count({COSTLY[:-4]}> 0])}}</r>", "language": "xquery"} for name in "st"])
     operator.publish("shop", "1", order(12))
     first, second = (f"/v1/dead-letters/{each['number']}" for each in a.get("/v1/dead-letters") if each["can_retry"])
+    assert {(each["document_id"], each["stream"]) for each in a.get("/v1/dead-letters")} == {("1", "shop")}
     assert a.ask("POST", first).json()["type"] == "urn:sardonyx:cost_limit"
     site.tenant("a", cost_limit=10**8)
     names = a.ok("POST", first)["subscriptions"] + operator.ok("POST", second)["subscriptions"]

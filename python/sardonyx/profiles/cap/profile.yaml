@@ -11,7 +11,7 @@ document:
   time: /cap:alert/cap:sent
   title: [/cap:alert/cap:info/cap:headline, /cap:alert/cap:info/cap:event, /cap:alert/cap:note]
   link: /cap:alert/cap:info/cap:web
-  summary: [/cap:alert/cap:info/cap:description, /cap:alert/cap:info/cap:area/cap:areaDesc]
+  summary: [/cap:alert/cap:info/cap:description, /cap:alert/cap:info/cap:instruction, /cap:alert/cap:info/cap:area/cap:areaDesc]
   end: /cap:alert/cap:info/cap:expires
   area: [/cap:alert/cap:info/cap:area/cap:polygon, /cap:alert/cap:info/cap:area/cap:circle]
   area_block: /cap:alert/cap:info/cap:area

@@ -26,7 +26,7 @@ _NO_CODING = ("", "identity", "none", "binary", "7bit", "8bit", "chunked")
 
 
 class BodyLimit(NamedTuple):
-    """The largest body of a kind of request, the setting behind it, and the memory to reserve per byte."""
+    """The largest body of a kind of request, the setting behind it (if any), and the memory to reserve per byte."""
 
     size: int
     setting: str
@@ -35,7 +35,8 @@ class BodyLimit(NamedTuple):
     def check(self, size: int) -> None:
         """Raise `Problem` (413) for a larger size."""
         if size > self.size:
-            detail = f"the request has more than {self.size:,} bytes; send less, or raise {self.setting}"
+            detail = f"the request has more than {self.size:,} bytes; send less"
+            detail += f", or raise {self.setting}" if self.setting else ""
             raise Problem(413, "too_large", detail, {"Connection": "close"})
 
 

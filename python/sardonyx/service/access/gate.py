@@ -63,7 +63,6 @@ class Gate:
         self._document = BodyLimit(document_bytes, "broker.limits.document_bytes", 1)
         # Escaping makes a document longer as a JSON line.
         self._batch = self._document._replace(size=2 * document_bytes)
-        self._fields = BodyLimit(limits.body_bytes, "limits.body_bytes", _PARSED_WEIGHT)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Check a request, and pass it on."""
@@ -110,7 +109,7 @@ class Gate:
             return receive
         coding = ",".join(Headers(scope=scope).getlist("content-encoding")) if "content-encoding" in headers else ""
         body = scope["state"]["body"] = Body(receive, coding, limit, memory)
-        has_fields = limit.setting == self._fields.setting and scope["method"] != "GET"
+        has_fields = limit.weight == _PARSED_WEIGHT and scope["method"] != "GET"
         return await checked_body(scope, body.receive) if has_fields else body.receive
 
     def _check_key(self, scope: Scope, headers: dict[str, str], rule: Callable[[], str]) -> None:
@@ -163,9 +162,10 @@ class Gate:
     def _limit(self, method: str, path: str, account: Account) -> BodyLimit:
         if path.startswith("/v1/streams/"):
             return self._document if method == "PUT" else self._batch
+        limits, is_operator = account.owner.limits, account.tenant_id is None  # a tenant cannot raise a limit
         if path == "/v1/subscriptions":  # goes to a file
-            return BodyLimit(account.owner.limits.import_bytes, "limits.import_bytes", 0)
-        return self._fields._replace(size=account.owner.limits.body_bytes)
+            return BodyLimit(limits.import_bytes, "limits.import_bytes" if is_operator else "", 0)
+        return BodyLimit(limits.body_bytes, "limits.body_bytes" if is_operator else "", _PARSED_WEIGHT)
 
 
 async def _end_turn(turn: AsyncExitStack, send: Send, message: Message) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from itertools import islice
 from typing import Annotated, Any
@@ -92,10 +93,12 @@ def router(service: Service) -> APIRouter:
         responses={**documented(), 201: {"model": TenantState, "description": "It is new"}},
     )
     async def put(tenant_id: Name, fields: TenantFields, response: Response) -> Any:
-        """Create a tenant, or replace its streams and quotas. Subscriptions to a stream that it loses are suspended."""
-        response.status_code = 201 if service.tenants.get(tenant_id) is None else 200
-        streams, published = (tuple(dict.fromkeys(each)) for each in (fields.streams, fields.publish_streams))
-        account = await management.put(service, Tenant(tenant_id, streams, published, fields.quotas))
+        """Create a tenant, or change the given fields. Subscriptions to a stream that it loses are suspended."""
+        known = service.tenants.get(tenant_id)
+        response.status_code = 201 if known is None else 200
+        given: dict[str, Any] = fields.model_dump(exclude_unset=True)
+        given |= {name: tuple(dict.fromkeys(given[name])) for name in given.keys() - {"quotas"}}
+        account = await management.put(service, replace((known and known.scope.tenant) or Tenant(tenant_id), **given))
         return await run_in_threadpool(state_of, account)
 
     @routes.delete("/tenants/{tenant_id}", status_code=204, response_class=Response, responses=documented(404))

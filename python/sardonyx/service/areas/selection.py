@@ -27,7 +27,7 @@ from sardonyx.service.areas.geometry import read_many, shape_of
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Areas", "DocumentArea", "Part", "document_area", "select", "union"]
+__all__ = ["Areas", "DocumentArea", "Part", "document_area", "relevant_parts", "select", "union"]
 
 _FEW = 5000
 """So many areas are compared one by one faster than a tree of all is made."""
@@ -186,7 +186,7 @@ def _told_by_part(
             if asked[prefix] > _QUERIES or len(selected) >= _ALL_QUERIES:
                 told.add(name)
                 continue
-            selected[key] = _selected(subscription, document, Limits(cost_limit=_TENANT_COST) if prefix else Limits())
+            selected[key] = _selected(subscription, document, is_tenants=bool(prefix))
         spans = selected[key]
         hit = (part.spans for part, who in zip(parts, touching, strict=True) if name in who)
         if spans is None or any(not places or _overlap(spans, places) for places in hit):
@@ -194,8 +194,26 @@ def _told_by_part(
     return told
 
 
-def _selected(subscription: Subscription, document: Document, limits: Limits) -> list[Span] | None:
+def relevant_parts(
+    subscription: Subscription, area: BaseGeometry | None, document: Document, parts: Sequence[Part]
+) -> list[Span]:
+    """The parts that a subscription, given with its stored id, selects in its area; in document order.
+
+    A criterion that leaves none is dropped, as for a cancellation that only follows its alert.
+    """
+    spans = sorted(span for part in parts for span in part.spans)
+    if area is not None:
+        here = (part for part in parts if part.shape is None or part.shape.intersects(area))
+        spans = sorted(span for part in here for span in part.spans) or spans
+    if len(spans) > 1 and subscription.language in FILTER_LANGUAGES:
+        selected = _selected(subscription, document, is_tenants=bool(prefix_in(subscription.subscription_id)))
+        spans = [span for span in spans if _overlap(selected or (), [span])] or spans
+    return spans
+
+
+def _selected(subscription: Subscription, document: Document, *, is_tenants: bool) -> list[Span] | None:
     """Where the nodes stand that a filter selects; None if that cannot be said."""
+    limits = Limits(cost_limit=_TENANT_COST) if is_tenants else Limits()
     broker = Broker(BrokerSettings(node_limit=_NODES, limits=limits))
     try:
         broker.register_many([subscription])

@@ -50,6 +50,7 @@ __all__ = ["router"]
 
 _OFFERED = 30
 """Stored documents that the page offers."""
+_DELAYS = {"": "at once", "600": "a digest within 10 minutes", "3600": "an hourly digest", "86400": "a daily digest"}
 _SAMPLE = "sample "
 _NO_NAMESPACE = '""'
 """Among the namespaces of a prefix: names without one."""
@@ -69,6 +70,8 @@ class Fields:
     area: str = ""
     subscription_id: str = ""
     endpoint: str = ""
+    delay: str | None = None
+    """In seconds. None where the form has no such field: the delay stays."""
     condition: str = ""
     changes: str = ""
     """The subscription that is being changed; what the page does not show of it stays."""
@@ -186,6 +189,9 @@ class Trial:
             offered=offered,
             endpoints=self._account.endpoint_names(),
             answer=answer,
+            delays=_DELAYS
+            if not fields.delay or fields.delay in _DELAYS
+            else {**_DELAYS, fields.delay: f"a digest within {fields.delay} s"},
             error=error,
         )
 
@@ -219,6 +225,7 @@ class Trial:
             area="" if known.area is None else as_written(known.area),
             subscription_id=subscription_id,
             endpoint=known.endpoint or "",
+            delay="" if known.delay_seconds is None else repr(known.delay_seconds).removesuffix(".0"),
             changes=subscription_id,
         )
 
@@ -236,7 +243,8 @@ class Trial:
             known = self._changed(fields)
             expected = None if known is None else known.expect_every_seconds
             wishes = Delivery(fields.endpoint or None, area, expected)
-            delay = None if known is None or known.delay_seconds is None else timedelta(seconds=known.delay_seconds)
+            kept = None if known is None else known.delay_seconds
+            delay = _delay(str(kept or "") if fields.delay is None else fields.delay)
             self._account.register(self._draft(fields), wishes, delay, may_publish=request.state.key.allows("publish"))
         except SardonyxError as error:
             return self.page(request, fields, error)
@@ -342,6 +350,13 @@ class Trial:
             told = areas.select(document, profile, [draft.subscription_id], own, lambda _: draft, lambda: about)
             answer.is_elsewhere = not told
             answer.drawing = drawn([("document", about.shape), ("subscription", read_area(area))])
+
+
+def _delay(seconds: str) -> timedelta | None:
+    try:
+        return timedelta(seconds=float(seconds)) if seconds else None
+    except (ValueError, OverflowError):
+        raise InvalidFieldError(f"the delay is {seconds!r}; it must be a number of seconds") from None
 
 
 def _number(text: str) -> int | None:

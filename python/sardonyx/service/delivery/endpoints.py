@@ -53,8 +53,6 @@ async def put(
     of status 429 for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
-    # A slow name server or mail server must not hold up other changes.
-    await asyncio.to_thread(destination.check, account.service, account.scope.stored(endpoint_id))
     state = await _put(account, endpoint_id, destination, owner)
     if state.confirmation != "unsent":
         return state
@@ -65,6 +63,7 @@ async def put(
 @_in_turn
 async def _put(account: Account, endpoint_id: str, destination: Destination, owner: str | None) -> EndpointState:
     name = account.scope.stored(endpoint_id)
+    await asyncio.to_thread(destination.check, account.service, name)
     holder = account.service.account_of(name)  # the operator may name a tenant's
     if not _NAME.fullmatch(holder.scope.shown(name)):
         raise SettingsError(f"{endpoint_id!r} is no name of an endpoint; it may have letters, digits, '.', '_', '-'")

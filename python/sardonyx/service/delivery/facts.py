@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from shapely.errors import GEOSException
+
+from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds import entry_content
 from sardonyx.inputs.feeds.formats import ROOTS
-from sardonyx.profiles import Facts
+from sardonyx.model import Document
+from sardonyx.profiles import Facts, Profile
 from sardonyx.service.account import Account
+from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.areas.selection import document_area, relevant_parts
+from sardonyx.store.documents import as_bytes
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["facts_of", "summary"]
@@ -14,6 +23,8 @@ __all__ = ["facts_of", "summary"]
 _UNKNOWN = Facts(None, None, None, None)
 _TITLE_CHARACTERS = 120
 """Of its text, for an entry without a title."""
+_PARTS = 10
+"""Parts of one document that are shown."""
 
 
 def facts_of(account: Account, notification: StoredNotification) -> Facts:
@@ -32,9 +43,42 @@ def facts_of(account: Account, notification: StoredNotification) -> Facts:
         if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
             title = entry.title or " ".join((entry.text or "")[:_TITLE_CHARACTERS].split())
             return Facts(None, None, title, entry.link, (entry.text,) if entry.text else ())
-        return _UNKNOWN if profile is None else profile.facts(payload)
-    except DocumentError:
+        return _UNKNOWN if profile is None else _labelled(_of_parts(account, notification, profile, payload))
+    except (DocumentError, GEOSException):
         return _UNKNOWN
+
+
+def _of_parts(account: Account, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:
+    """The facts of the parts that the subscription is about: an alert may warn of drizzle here and a flood there."""
+    if not profile.document.part:
+        return profile.facts(payload)
+    text = as_bytes(_core.decode(payload))  # spans are offsets into UTF-8
+    parts = document_area(profile, text, account.references.streams.geocodes.get(notification.stream)).parts
+    every = shown = sorted(span for part in parts for span in part.spans)
+    if len(every) < 2:
+        return profile.facts(payload)
+    if known := account.subscription(notification.subscription_id):
+        subscription = replace(known.subscription, subscription_id=account.scope.stored(notification.subscription_id))
+        document = Document("", text, notification.stream, arrival=notification.notified_at)
+        shown = relevant_parts(subscription, None if known.area is None else read_area(known.area), document, parts)
+    before, after = text[: every[0][0]], text[every[-1][1] :]
+    first, *others = (profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS])
+    lines = [*first.summary, *(line for each in others for line in (each.title or "", *each.summary))]
+    if len(shown) > _PARTS:
+        lines.append(f"And {len(shown) - _PARTS:,} more.")
+    lines = [line for line in dict.fromkeys(lines) if line and line != first.title]
+    ends = [each.end for each in (first, *others)]
+    return replace(first, summary=tuple(lines), end=None if None in ends else max(filter(None, ends)))
+
+
+def _labelled(facts: Facts) -> Facts:
+    """A cancellation or an exercise may have the very words of a real alert."""
+    if facts.title is None:
+        return facts
+    labels = [facts.status] if facts.status not in (None, "Actual") else []
+    if facts.is_cancellation and not facts.title.startswith("Cancellation"):
+        labels.append("Cancelled")
+    return replace(facts, title=": ".join(filter(None, (*labels, facts.title))))
 
 
 def summary(facts: Facts) -> str:

@@ -47,7 +47,7 @@ def _put(service: Service, tenant: Tenant) -> Account:
             raise SettingsError(f"the store has the id {name!r}, which the tenant would own; choose another name")
         readers = holdings.readers(scope.prefix, lost) if lost else []
         readers += [name for name, each in joins.items() if lost.intersection(each.reads)]
-        reason = "the operator has withdrawn a stream that it reads"
+        reason = f"the operator withdrew the stream {' and '.join(map(repr, sorted(lost)))}"
         suspension.suspend(connection, dict.fromkeys(readers, reason), service.clock.now(), None)
     service.tenants.adopt(tenant)
     if former is not None:

@@ -48,7 +48,7 @@ class Quotas(Settings, frozen=True):
         ge=1000,
         le=10**12,
         description="`broker.limits.cost_limit` for its subscriptions together. For filters and transformations it "
-        "applies per MiB of a larger document.",
+        "applies per MiB of a larger document. At least 1,000.",
     )
     delay_seconds: float = Field(
         default=86_400, ge=0, le=10**12, description="The longest delay. Retention may keep all documents that long."

@@ -392,7 +392,14 @@ def next_stream(connection: sa.Connection, after: str | None) -> str | None:
 
 
 _LETTER = (
-    *(column for column in tables.dead_letter.c if column.name != "payload"),
+    *(column for column in tables.dead_letter.c if column.name not in ("payload", "document_id", "stream")),
+    # A letter about a stored document has only its number.
+    *(
+        sa.func.coalesce(
+            _letter[name], sa.select(_document[name]).where(_document.number == _letter.document).scalar_subquery()
+        ).label(name)
+        for name in ("document_id", "stream")
+    ),
     _letter.payload.is_not(None).label("has_payload"),
 )
 
