@@ -1,5 +1,6 @@
 """What holds for `Store`, `Service` and delayed matching alike."""
 
+import sqlite3
 from datetime import datetime
 from typing import Any
 from unittest.mock import patch
@@ -7,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from sardonyx import Document
-from sardonyx.store import tables
+from sardonyx.store import Store, tables
 from sardonyx.store.documents import write_documents
 from sardonyx.store.waiting import let_wait
 from tests.store.conftest import ServiceWay, Start, Way
@@ -95,3 +96,12 @@ def test_now_is_when_a_document_was_received(way: Way) -> None:
     way.publish(Document("1", modern.SENT, timestamp=modern.NOON))
     (told,), (received,) = way.settle(), way.column(tables.document.c.received_at)
     assert datetime.fromisoformat(told.result[5:-6]) == received > modern.NOON
+
+
+def test_a_connection_that_outlives_its_store_is_closed_when_it_is_returned(tmp_path) -> None:
+    store = Store(tmp_path / "store.db")
+    with store.reading() as connection:
+        driver = connection.connection.driver_connection
+        store.close()
+    with pytest.raises(sqlite3.ProgrammingError, match="closed"):
+        driver.execute("SELECT 1")

@@ -79,6 +79,9 @@ class Publisher:
         self._joins, self._tenant_joins = service.joins, service.tenant_joins
         self._suspender = Suspender(service.population.index, service.tenant_joins, service.clock)
         self._fair = FairMatcher(service.population.broker, service.tenants, self._suspender.withhold)
+        self._fair_notices = FairMatcher(
+            service.population.broker, service.tenants, self._suspender.withhold, only_filters=True
+        )
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
@@ -156,7 +159,12 @@ class Publisher:
                 request.answer.set_result(own)
 
     def _match(self, documents: Sequence[Document]) -> Matches:
-        matches = self._fair(documents)
+        # A tenant's notices must not move the watermark of the operator's joins.
+        tenants = self._service.tenants
+        private = {stream for stream in {each.stream for each in documents} if tenants.owner_of(stream).tenant_id}
+        matches = self._fair([each for each in documents if each.stream not in private] if private else documents)
+        if private:
+            matches.extend(self._fair_notices([each for each in documents if each.stream in private]))
         if matches.notifications:
             matches.mark_earlier(self._population.broker, documents)
         if self._tenant_joins.is_used:

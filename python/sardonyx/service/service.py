@@ -102,7 +102,7 @@ class Service(Account):
         self.intake = Intake(self, self.population, self.settings, self._match_envelope)
         self._following, self._followed = threading.Lock(), self.population.index.version
         self.tenant_joins = TenantJoins(store, self.tenants)
-        self.notices = Notices(store, self.tenants, self.clock, lambda *given: self._publisher.publish(*given))
+        self.notices = Notices(store, self.tenants, self.clock, self._enqueue)
         self.keys = Keys(self.store, self.settings, self.clock)
         self.metrics = Metrics(self, self.settings.streams, lambda: self.broker)
         self.metrics.gauge("sardonyx_event_streams", "Event streams that are open.", lambda: self.open_streams)
@@ -218,8 +218,13 @@ class Service(Account):
             await asyncio.to_thread(self._check_room)
         if self._has_new_rule:
             self._has_new_rule = start_id_rule(self.store, records=True)
+        return await self._enqueue(documents)
+
+    async def _enqueue(
+        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
+    ) -> list[Published]:
         has_joins = self.joins.is_used or self.tenant_joins.is_used
-        return await self._publisher.publish(self._dated(documents) if has_joins else documents)
+        return await self._publisher.publish(self._dated(documents) if has_joins else documents, also)
 
     def _match_envelope(self, documents: Sequence[Document]) -> Matches:
         """Only the envelope, the first, counts against a subscription: its contents do when they are published."""

@@ -16,6 +16,7 @@ from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.join_snapshots import OPERATOR, Snapshot
+from sardonyx.store.scope import TENANT_NOTICES
 from sardonyx.system.folders import numbered
 
 __all__ = ["JoinMemory"]
@@ -180,7 +181,12 @@ class JoinMemory:
     def _replay(self, after: int) -> None:
         """Let joins meet the documents behind a number again; what they found then is in the store."""
         while True:
-            asked = tables.document.select().where(_document.number > after).order_by("number").limit(_AT_A_TIME)
+            asked = (
+                tables.document.select()
+                .where(_document.number > after, _document.stream.not_like(TENANT_NOTICES))
+                .order_by("number")
+                .limit(_AT_A_TIME)
+            )
             with self._store.reading() as connection:
                 rows = connection.execute(asked).all()
             if not rows:

@@ -12,10 +12,12 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.prefixes import is_prefixed
 
-__all__ = ["EVERYTHING", "NOTICES", "Scope", "Tenant", "prefix_in", "without_prefix"]
+__all__ = ["EVERYTHING", "NOTICES", "TENANT_NOTICES", "Scope", "Tenant", "prefix_in", "without_prefix"]
 
 NOTICES = "notices"
 """The stream in which the service tells what people should know; its documents are no matches."""
+TENANT_NOTICES = f"@%:{NOTICES}"
+"""Tenants' streams of notices, as a pattern for `LIKE`."""
 
 _Record = TypeVar("_Record")
 _PREFIXED_FIELDS = ("subscription_id", "endpoint_id", "endpoint", "owner", "stream")

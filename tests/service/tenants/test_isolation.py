@@ -163,6 +163,21 @@ def test_a_script_that_changes_a_join_loses_nothing_of_the_running_service(site,
     assert (a.told("first"), a.told("second")) == (["s"], [])
 
 
+def test_a_tenants_notice_makes_no_document_late_for_the_operator(site, monkeypatch):
+    operator = site.start()
+    site.tenant("a").subscribe("s", "/a")
+    operator.subscribe("j", JOIN, language="xscl")
+    site.tenant("a", [])
+    site.settle()
+    assert len(operator.told("@a:s")) == 1
+    for seconds, kind in ((30, "order"), (20, "ship")):
+        when = f"{datetime.now(UTC) - timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"
+        operator.publish("shop", f"{kind}?timestamp={when}", f"<{kind}><sku>1</sku></{kind}>")
+        monkeypatch.setattr(site.service.joins, "save", lambda: None)  # as in a crash
+        operator = site.start()
+    assert operator.told("j") == ["ship"]
+
+
 def test_joins_forget_documents_that_were_not_stored(site, monkeypatch):
     operator = site.start()
     a = site.tenant("a")

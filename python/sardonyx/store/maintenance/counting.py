@@ -16,12 +16,10 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.scope import NOTICES, TENANT_NOTICES
 
 __all__ = ["NOTICES", "Silence", "count_matches", "is_uncounted", "mark_reported", "silent"]
 
-_OWN_NOTICES = f"@%:{NOTICES}"
-"""The pattern of tenants' streams of notices."""
 _FEW = 10_000
 """So many notifications are counted at once."""
 _MANY = 1_000_000
@@ -87,7 +85,7 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
         end, counted = start + min(waiting, _MANY), 0
         with store.writing() as connection:
             connection.execute(sa.update(tables.store).values(counting_up_to=end, counted_subscription=0))
-    given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES, "own_notices": _OWN_NOTICES}
+    given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES, "own_notices": TENANT_NOTICES}
     with store.reading() as connection:
         found = connection.execute(_FOUND, given)
         for rows in found.partitions(_WRITTEN_AT_A_TIME):
@@ -114,7 +112,7 @@ def is_uncounted() -> sa.ColumnElement[bool]:
         _told.subscription_id == _subscription.subscription_id,
         _told.number > counted,
         sa.func.coalesce(_document.stream, "") != NOTICES,
-        sa.func.coalesce(_document.stream, "").not_like(_OWN_NOTICES),
+        sa.func.coalesce(_document.stream, "").not_like(TENANT_NOTICES),
     ).exists()
 
 
