@@ -113,13 +113,15 @@ def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool
 
 def over_budget(queries: Queries, draft: Subscription) -> int:
     """On how many of the newest documents a draft exceeds its budget, if that is on all or enough to suspend it."""
+    if draft.language == "xscl":
+        return 0
     try:
         broker = broker_of(queries, draft)
     except SubscriptionError:
         return 0  # registration reports it
     rows = islice(history.newest_documents(queries.store, draft.stream, queries.scope), _TRIED_FOR_COST)
     tried = failed = 0
-    for row in (each for each in rows if each.size <= _LARGE_BYTES and draft.language != "xscl"):
+    for row in (each for each in rows if each.size <= _LARGE_BYTES):
         tried += 1
         payload = row.payload or history.payload_of(queries.store, row.number)
         try:

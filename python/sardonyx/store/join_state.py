@@ -16,6 +16,7 @@ from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.join_snapshots import OPERATOR, Snapshot
+from sardonyx.store.reading.history import last_document
 from sardonyx.store.scope import TENANT_NOTICES
 from sardonyx.system.folders import numbered
 
@@ -167,8 +168,7 @@ class JoinMemory:
         return None
 
     def _last(self) -> int:
-        with self._store.reading() as connection:
-            return int(connection.scalar(sa.select(sa.func.max(_document.number))) or 0)
+        return last_document(self._store)
 
     def _last_before_joins(self) -> int:
         """The last document that came before there were joins."""

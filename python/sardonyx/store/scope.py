@@ -12,7 +12,7 @@ import sqlalchemy as sa
 from sardonyx.store import tables
 from sardonyx.store.prefixes import is_prefixed
 
-__all__ = ["EVERYTHING", "NOTICES", "TENANT_NOTICES", "Scope", "Tenant", "prefix_in", "without_prefix"]
+__all__ = ["EVERYTHING", "NOTICES", "TENANT_NOTICES", "Scope", "Tenant", "prefix_in", "tenant_of", "without_prefix"]
 
 NOTICES = "notices"
 """The stream in which the service tells what people should know; its documents are no matches."""
@@ -47,6 +47,15 @@ def prefix_in(name: str | None) -> str:
     ('@acme:', '', '')
     """
     return name[: name.find(":") + 1] if name and name[0] == "@" else ""
+
+
+def tenant_of(name: str | None) -> str | None:
+    """The tenant that the prefix of a stored id names; None if it has no prefix.
+
+    >>> tenant_of("@acme:desk"), tenant_of("desk")
+    ('acme', None)
+    """
+    return prefix_in(name)[1:-1] or None
 
 
 def without_prefix(record: _Record, prefix: str) -> _Record:

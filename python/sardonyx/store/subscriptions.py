@@ -30,7 +30,7 @@ from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.prefixes import prefix_of
-from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in
+from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.cautions import Cautions
@@ -331,7 +331,7 @@ class Registration:
         """Among the operator's joins; those of a tenant have streams of their own, which `admit` checks."""
         rows = pc.indices_nonzero(pc.equal(table["language"], "xscl").combine_chunks()).to_pylist()
         prefixes = {row: prefix_in(table["subscription_id"][row].as_py()) for row in rows}
-        names = {prefix[1:-1] for prefix in prefixes.values() if prefix}
+        names = set(filter(None, map(tenant_of, prefixes.values())))
         tenants = {Scope(each).prefix for each in Holdings(connection).tenants(names)} if names else set()
         if rows := [row for row in rows if prefixes[row] not in tenants]:
             index = self._policy.judge()

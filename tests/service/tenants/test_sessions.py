@@ -114,11 +114,11 @@ def test_a_tenants_links_and_sessions_are_bounded(site):
     acme, other = (keys.find(site.tenant(name, keys=1).key) for name in ("acme", "other"))
     own, others, unused = keys.sign_in(keys.sign_in_code())[0], keys.sign_in_with(other)[0], keys.sign_in_code(other)
     codes = [keys.sign_in_code(acme) for _ in range(52)]
-    assert list(map(keys.has_code, codes)) == 2 * [False] + 50 * [True]
+    assert [keys.links.find(code) is not None for code in codes] == 2 * [False] + 50 * [True]
     sessions = [keys.sign_in_with(acme)[0] for _ in range(102)]
     assert [keys.find(each) is not None for each in sessions] == 2 * [False] + 100 * [True]
     operator.refused(404, "DELETE", "/v1/keys/0")
-    assert all((keys.find(own), keys.find(others), keys.has_code(unused)))
+    assert all((keys.find(own), keys.find(others), keys.links.find(unused) is not None))
 
 
 def test_a_throttled_tenant_gets_a_page_and_can_sign_out(site):

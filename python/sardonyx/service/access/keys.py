@@ -161,8 +161,9 @@ class Keys:
             "scopes": " ".join(wanted),
             "expires_at": expires_at,
             "subscription_id": subscription_id,
+            "tenant": tenant,
+            "parent": parent,
         }
-        row |= {"tenant": tenant, "parent": parent}
         with self._changing:
             if most is not None and self._count(tenant, subscription_id) >= most:
                 raise exceeded(
@@ -214,10 +215,6 @@ class Keys:
         """A code with which a browser can sign in once as a tenant. The session ends with the issuer's API key."""
         key = self._by_number.get(issuer.parent or NO_PARENT) if issuer.is_session else issuer
         return self.links.add(Grant(frozenset(scopes), tenant, key))
-
-    def has_code(self, code: str) -> bool:
-        """Whether a sign-in code is valid and unused."""
-        return self.links.find(code) is not None
 
     def sign_in(self, code: str) -> tuple[str, timedelta] | None:
         """The secret of a new session, and how long it is valid; None for a code that is used, expired or wrong."""

@@ -15,7 +15,7 @@ from sardonyx.service.account import Account
 from sardonyx.service.api.models import FeedFields, KeyFields, KeyState, Model, NewFeed, NewKey, Number
 from sardonyx.service.problems import Problem, documented
 
-__all__ = ["LinkFields", "router", "sign_in_link"]
+__all__ = ["LinkFields", "make_feed_url", "router", "sign_in_link"]
 
 
 class LinkFields(Model):
@@ -31,6 +31,12 @@ class NewLink(Model):
 
     url: str = Field(description="Whoever opens it first is signed in.")
     expires_at: datetime = Field(description="When it expires, unless the service restarts earlier.")
+
+
+def make_feed_url(account: Account, request: Request, subscription_id: str) -> str:
+    """The URL of a subscription's Atom feed, with a new key. Raises as `Account.make_feed_key`."""
+    asked = urlencode({"subscription_id": subscription_id, "key": account.make_feed_key(subscription_id)})
+    return f"{request.base_url}v1/feed.atom?{asked}"
 
 
 async def sign_in_link(account: Account, request: Request, tenant_id: str, fields: LinkFields) -> NewLink:
@@ -78,9 +84,6 @@ def router() -> APIRouter:
     @routes.post("/feeds", status_code=201, response_model=NewFeed, responses=documented(404))
     def make_feed(account: Caller, request: Request, fields: FeedFields) -> Any:
         """Create the URL of a subscription's Atom feed, with a key that reads nothing else."""
-        asked = urlencode(
-            {"subscription_id": fields.subscription_id, "key": account.make_feed_key(fields.subscription_id)}
-        )
-        return {"url": f"{request.base_url}v1/feed.atom?{asked}"}
+        return {"url": make_feed_url(account, request, fields.subscription_id)}
 
     return routes

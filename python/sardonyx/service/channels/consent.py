@@ -11,10 +11,11 @@ from typing import Any
 from sardonyx.errors import SettingsError
 from sardonyx.service.account import Host
 from sardonyx.service.channels.channel import Channel
-from sardonyx.service.channels.sender import ChannelSender, tenant_of
+from sardonyx.service.channels.sender import ChannelSender
 from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.service.problems import Problem
 from sardonyx.store.delivery import confirmations, endpoints
+from sardonyx.store.scope import tenant_of
 
 __all__ = ["check_rate", "confirm", "new_token", "request", "to_confirm", "to_unsubscribe", "unsubscribe"]
 

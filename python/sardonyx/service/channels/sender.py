@@ -15,9 +15,9 @@ from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.store.scope import prefix_in
+from sardonyx.store.scope import tenant_of
 
-__all__ = ["ChannelSender", "Channels", "may_receive", "tenant_of"]
+__all__ = ["ChannelSender", "Channels", "may_receive"]
 
 _COMPOSING = 2
 """Messages composed at a time; thousands of workers would otherwise fill the thread pool that the database needs."""
@@ -25,15 +25,6 @@ _TEST = Item("Test from Sardonyx", "Notifications will arrive here.")
 _GAP = Item("Notifications were lost", "Some notifications were deleted as too old before they could be delivered.")
 _REFUSALS = {"unsubscribed": "the recipient has unsubscribed"}
 _ANY_LAYOUT = Layout(1000, 100)
-
-
-def tenant_of(endpoint_id: str) -> str | None:
-    """The tenant of a stored endpoint id; None for the operator.
-
-    >>> tenant_of("@acme:desk"), tenant_of("desk")
-    ('acme', None)
-    """
-    return prefix_in(endpoint_id)[1:-1] or None
 
 
 def may_receive(endpoint: Any) -> bool:

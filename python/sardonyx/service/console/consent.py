@@ -9,12 +9,12 @@ import asyncio
 from typing import Any
 
 from fastapi import APIRouter
-from fastapi.responses import HTMLResponse, Response
+from fastapi.responses import Response
 
 from sardonyx.service.channels import consent
-from sardonyx.service.channels.sender import tenant_of
-from sardonyx.service.console.rendering import HEADERS, Pages
+from sardonyx.service.console.rendering import Pages
 from sardonyx.service.service import Service
+from sardonyx.store.scope import tenant_of
 
 __all__ = ["router"]
 
@@ -25,8 +25,8 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     def page(step: str, endpoint: Any | None) -> Response:
         recipient, tenant = (None, None) if endpoint is None else (endpoint.recipient, tenant_of(endpoint.endpoint_id))
-        text = pages.part("consent.html", step=step, recipient=recipient, tenant=tenant)
-        return HTMLResponse(text, 404 if endpoint is None else 200, {**HEADERS, "Cache-Control": "no-store"})
+        status = 404 if endpoint is None else 200
+        return pages.public("consent.html", status=status, step=step, recipient=recipient, tenant=tenant)
 
     @routes.get("/confirm/{token}")
     def ask_to_confirm(token: str) -> Response:

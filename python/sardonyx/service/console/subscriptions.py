@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from urllib.parse import urlencode
 
 from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
@@ -11,6 +10,7 @@ from fastapi.responses import RedirectResponse, Response
 from sardonyx.errors import SardonyxError, UnknownSubscriptionError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
+from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.drawing import drawn
@@ -129,9 +129,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
     def feed_address(account: Caller, request: Request, subscription_id: str) -> Response:
         """The address of the subscription's own feed, with a key that can only read."""
         _known(account, subscription_id)
-        key = account.make_feed_key(subscription_id)
-        asked = urlencode({"subscription_id": subscription_id, "key": key})
-        return one(account, request, subscription_id, f"{request.base_url}v1/feed.atom?{asked}")
+        return one(account, request, subscription_id, make_feed_url(account, request, subscription_id))
 
     @routes.post("/remove-subscription/{subscription_id:text}")
     def remove(account: Caller, subscription_id: str) -> Response:

@@ -13,10 +13,10 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.account import Host
 from sardonyx.service.channels import consent
-from sardonyx.service.channels.sender import tenant_of
 from sardonyx.service.delivery.headers import check_headers
 from sardonyx.service.delivery.webhooks import new_secret
 from sardonyx.store.records import EndpointState
+from sardonyx.store.scope import tenant_of
 
 __all__ = ["Destination"]
 

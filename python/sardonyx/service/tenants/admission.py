@@ -14,7 +14,7 @@ from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, fro
 from sardonyx.model import Subscription
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.quotas import exceeded
-from sardonyx.store.scope import NOTICES, Scope, prefix_in
+from sardonyx.store.scope import NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
@@ -60,7 +60,7 @@ def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table
     rows = table.select([*FIELDS, "endpoint", "delay_seconds"]).take(numbers).to_pylist()
     for number, row in zip(numbers.to_pylist(), rows, strict=True):
         by_prefix.setdefault(prefix_in(row["subscription_id"]), {})[number] = row
-    names = [prefix[1:-1] for prefix in by_prefix if prefix]
+    names = list(filter(None, map(tenant_of, by_prefix)))
     scopes = {scope.prefix: scope for scope in map(Scope, holdings.tenants(names) if names else ())}
     if by_prefix and caller.tenant is not None and caller.prefix not in scopes:
         raise SettingsError("the tenant has been removed")

@@ -15,7 +15,7 @@ from sardonyx.service.tenants.strikes import Strikes
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store
 from sardonyx.store.matching import Select
-from sardonyx.store.scope import EVERYTHING, Scope, Tenant, prefix_in
+from sardonyx.store.scope import EVERYTHING, Scope, Tenant, tenant_of
 from sardonyx.store.tenants import Holdings
 
 __all__ = ["Owner", "Tenants"]
@@ -95,8 +95,7 @@ class Tenants:
 
     def owner_of(self, stored_id: str | None) -> Owner:
         """Whom a stored subscription, endpoint or stream belongs to."""
-        prefix = prefix_in(stored_id)
-        return self._owners.get(prefix[1:-1], self.operator) if prefix else self.operator
+        return self.get(tenant_of(stored_id)) or self.operator
 
     def confined(self, select: Select) -> Select:
         """A selection that keeps a tenant's notices from subscriptions of the operator that name no stream."""

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.scope import NOTICES
+from sardonyx.store.scope import NOTICES, TENANT_NOTICES
 
 __all__ = ["Matches", "matches_of"]
 
@@ -32,7 +32,7 @@ def matches_of(queries: Queries, numbers: Iterable[int]) -> dict[int, Matches]:
         sa.select()
         .select_from(tables.notification.outerjoin(tables.document))
         .where(_notification.subscription_id == _subscription.subscription_id)
-        .where(stream != NOTICES, stream.not_like(f"@%:{NOTICES}"))
+        .where(stream != NOTICES, stream.not_like(TENANT_NOTICES))
         .correlate(tables.subscription, tables.store)
     )
     # A batch that is being counted has reached the subscriptions up to `counted_subscription`.
