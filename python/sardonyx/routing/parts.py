@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 from base64 import b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -21,10 +21,13 @@ from sardonyx.broker import Broker
 from sardonyx.routing.interests import conditions
 from sardonyx.subscriptions import tabular
 
-__all__ = ["IN_PARTS", "Part", "needed", "part_of", "read_needs"]
+__all__ = ["IN_PARTS", "LINK", "Part", "needed", "needs_of", "part_of", "read_needs"]
 
 IN_PARTS = "\t"
 """Ends the name of a target whose queries need only parts of documents."""
+
+LINK = ">"
+"""Before a site's name: the link to it, with all that is wanted behind it."""
 
 _CONDITION = "\t"
 """Begins the condition in a line that is about items."""
@@ -60,6 +63,12 @@ def needed(needs: Iterable[frozenset[str]]) -> frozenset[str]:
     if _ALL_ITEMS in lines or len(items) > _MOST_CONDITIONS:
         lines = lines - items | {_ALL_ITEMS}
     return frozenset({_EVERYTHING}) if _EVERYTHING in lines or len(lines) > _MOST_LINES else lines
+
+
+def needs_of(queries: pa.Table) -> frozenset[str]:
+    """What routing queries (`interests.QUERIES`) need together, without those that need whole documents."""
+    texts = queries["needs"].unique().to_pylist() if "needs" in queries.column_names else ()
+    return needed(read_needs(text) or frozenset() for text in texts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,18 +129,15 @@ def _projection(needs: tuple[frozenset[str], ...]) -> tuple[_core.Projection, st
     return _core.Projection(sorted(lines - {_ALL_ITEMS})), "".join(sorted(map(_token, lines)))
 
 
-def part_of(payload: bytes, sites: Iterable[str], needs: Mapping[str, frozenset[str]]) -> tuple[bytes, str] | None:
+def part_of(payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...]) -> tuple[bytes, str] | None:
     """The part of a document that these sites need, and its header; None if it has to be whole, or saves little."""
-    sites = sorted(sites)
-    if any(site not in needs for site in sites):
-        return None
-    made_for = _projection(tuple(needs[site] for site in sites))
+    made_for = _projection(needs)
     if made_for is None:
         return None
     projection, tokens = made_for
     if len(tokens) >= len(payload) * _WORTH:
         return None
-    header = json.dumps({"sites": sites, "needs": tokens})
+    header = json.dumps({"sites": sorted(sites), "needs": tokens})
     part = projection.project(payload)
     if part is None or len(part) + len(header) > len(payload) * _WORTH:
         return None

@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import json
+from collections.abc import Iterable, Sequence
 from itertools import groupby
 from pathlib import Path
-
-import pyarrow as pa
-import pyarrow.compute as pc
 
 from sardonyx.broker import Broker, Routes
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
-from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.routing.interests import EVERYTHING, Change, Interests, filters_of
-from sardonyx.routing.parts import IN_PARTS, Part, needed, part_of, read_needs
+from sardonyx.routing.interests import EVERYTHING, Change, Interests
+from sardonyx.routing.parts import LINK, Part, part_of
 from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, notification, refusal
 from sardonyx.routing.sites import Sites
+from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.settings import BrokerSettings
 from sardonyx.system.durable import read_json, write_json
 
@@ -36,6 +33,7 @@ _LOCAL = ("limit", "doctype_forbidden")
 class Router:
     """Routes the documents of one site.
 
+    >>> import pyarrow as pa
     >>> london = Router("london", Sites([("paris", "london"), ("london", "oslo")]), Broker())
     >>> severe = pa.table({"subscription_id": ["1"], "query": ["/alert[severity = 'Severe']"]})
     >>> london.learn(Interests.of("oslo", 1, severe)), london.learn(Interests.of("paris", 1, severe.slice(0, 0)))
@@ -57,11 +55,26 @@ class Router:
         self.site = site
         self.sites = sites
         self.broker = broker
-        self.generations = generations
+        self.table = RoutingTable(site, sites, wanted)
+        self.table.generations = generations
+
+    @property
+    def generations(self) -> dict[str, int]:
         """Of each site that has announced its interests, the generation that is known here."""
-        self.needs: dict[str, frozenset[str]] = {}
+        return self.table.generations
+
+    @generations.setter
+    def generations(self, generations: dict[str, int]) -> None:
+        self.table.generations = generations
+
+    @property
+    def needs(self) -> dict[str, frozenset[str]]:
         """What each site needs that may do with parts of documents, see `parts.needed`."""
-        self._wanted = wanted
+        return self.table.needs
+
+    @needs.setter
+    def needs(self, needs: dict[str, frozenset[str]]) -> None:
+        self.table.needs = needs
 
     @property
     def wanted(self) -> Broker:
@@ -69,7 +82,7 @@ class Router:
 
         Where a part of a document is enough, a tab follows the name.
         """
-        return self._wanted
+        return self.table.wanted
 
     def save(self, folder: str | Path) -> None:
         """Write it to a folder, from which any process maps it: index files and `router.json`, which names them.
@@ -79,7 +92,7 @@ class Router:
         """
         root = Path(folder)
         files = {}
-        for name, broker in (("subscriptions", self.broker), ("wanted", self._wanted)):
+        for name, broker in (("subscriptions", self.broker), ("wanted", self.table.wanted)):
             files[name] = Path(publish_generation(broker, root / name).path).name
         links = sorted(map(list, self.sites.links))
         needs = {site: sorted(lines) for site, lines in self.needs.items()}
@@ -93,6 +106,7 @@ class Router:
         """The router that was saved in a folder; its indexes are mapped, not read. Raises `GenerationError`.
 
         >>> import tempfile
+        >>> import pyarrow as pa
         >>> paris = Router("paris", Sites([("paris", "london")]), Broker())
         >>> _ = paris.learn(Interests.of("london", 7, pa.table({"subscription_id": ["1"], "query": ["/alert"]})))
         >>> with tempfile.TemporaryDirectory() as folder:
@@ -117,45 +131,7 @@ class Router:
 
         Raises `GenerationError` for a change since a generation that is not known here: then all interests are needed.
         """
-        known = self.generations.get(news.site)
-        if known is not None and known >= news.generation:
-            return False
-        if isinstance(news, Change) and news.since != (known or 0):
-            raise GenerationError(
-                f"the interests of {news.site} are known up to generation {known or 0}, and this change is since "
-                f"generation {news.since}: send all of them"
-            )
-        queries = news.queries.combine_chunks()
-        needs = queries["needs"] if "needs" in queries.column_names else pa.nulls(queries.num_rows, pa.string())
-        lines = needed(read_needs(text) or frozenset() for text in pc.unique(needs).to_pylist())
-        # What is needed grows before the queries are known: a part has too much, and never too little.
-        self.needs[news.site] = needed([self.needs.get(news.site, frozenset()), lines])
-        ending = pc.if_else(pc.is_null(needs), "\n", f"{IN_PARTS}\n")
-        ids = pc.binary_join_element_wise(news.site, ending, queries["subscription_id"], "").combine_chunks()
-        plain, *sharper = filters_of(queries.set_column(0, "subscription_id", ids))
-        targets = [f"{news.site}\n", f"{news.site}{IN_PARTS}\n"]
-        former = []
-        if isinstance(news, Interests) or known is None:
-            all_ids = pa.array(self._wanted.index.ids())
-            own = all_ids.filter(pc.or_(*(pc.starts_with(all_ids, target) for target in targets)))
-            former = own.filter(pc.invert(pc.is_in(own, value_set=ids))).to_pylist()
-        if isinstance(news, Change):
-            # A query that stays may need more or less than before.
-            changed = {target + name for target in targets for name in queries["subscription_id"].to_pylist()}
-            former += [target + name for target in targets for name in news.withdrawn]
-            former += sorted(changed - set(ids.to_pylist()))
-        # New ones first: while both are there, a link carries too much, and never too little.
-        report = self._wanted.register_many(plain)
-        # What this site cannot read, because its limits are lower, stands for everything.
-        unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
-        self._wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
-        for table in sharper:
-            self._wanted.register_many(table)
-        self._wanted.unregister(former)
-        if isinstance(news, Interests):
-            self.needs[news.site] = lines
-        self.generations[news.site] = news.generation
-        return True
+        return self.table.learn(news)
 
     def reasons(self, documents: Iterable[Document]) -> list[dict[str, str]]:
         """For each document the other sites that want it, each with the id of one of its queries that says so.
@@ -167,17 +143,7 @@ class Router:
         >>> paris.reasons([Document("1", "<alert/>"), Document("2", "<alert>")])
         [{'london': ''}, {}]
         """
-        batch = payloads.many(list(documents))
-        threads = self.broker.settings.threads or os.cpu_count() or 1
-        found: list[list[str]] = []
-        for part in batch.parts:
-            wanted, errors = self._wanted.index.route_batch(part.payloads, part.streams, threads)
-            ids = payloads.ids_by_row(wanted, len(part.payloads))
-            for error in pa.record_batch(errors).to_pylist():
-                if error["subscription_id"] is not None:
-                    ids[error["document"]].append(error["subscription_id"])
-            found += ids
-        return [_by_site(ids) for ids in found]
+        return [by_target(ids) for ids in self.table.match(documents)]
 
     def interested(self, documents: Iterable[Document]) -> list[set[str]]:
         """For each document the other sites that want it; `reasons` says why."""
@@ -197,12 +163,12 @@ class Router:
 
     def _route_whole(self, arrivals: Sequence[Arrival]) -> list[Record]:
         # One pass over each document decides who wants it, here and elsewhere.
-        routes = Routes(self._wanted.index)
+        routes = Routes(self.table.wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
         letters = list(report.dead_letters)
         unread = {one.document_id for one in letters if one.subscription_id is None and one.kind in _LOCAL}
         records: list[Record] = []
-        links: dict[tuple[object, ...], list[tuple[str, Collection[str] | None]]] = {}
+        links: dict[tuple[object, ...], list[Hop]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
             document, root = arrival.document, arrival.root or self.site
             # The site that published it could read it, and so may those behind this one.
@@ -221,9 +187,10 @@ class Router:
                 continue
             decision = (root, is_unread, *wanted_by)
             if decision not in links:
-                links[decision] = list(self._links(root, wanted_by, is_unread))
-            for topic, takers in links[decision]:
-                part = part_of(payload, takers, self.needs) if takers else None
+                links[decision] = list(self.table.hops(root, wanted_by, is_unread))
+            for hop in links[decision]:
+                topic = f"link.{hop.neighbour}"
+                part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs)
                 if part is None:
                     records.append(Record(topic, key, payload, headers))
                 else:
@@ -231,17 +198,6 @@ class Router:
         records += map(notification, report)
         records += map(refusal, letters)
         return records
-
-    def _links(
-        self, root: str, wanted_by: Sequence[str], is_unread: bool
-    ) -> Iterator[tuple[str, Collection[str] | None]]:
-        """The topics of the links that take a document; where a part is enough, with the sites that want it."""
-        interested = _by_site(wanted_by).keys()
-        wanted_whole = {name.partition("\n")[0] for name in wanted_by}
-        for neighbour, behind in self.sites.behind(self.site, root).items():
-            takers = behind & interested
-            if takers or is_unread:
-                yield f"link.{neighbour}", takers if not is_unread and wanted_whole.isdisjoint(takers) else None
 
     def _pass_on(self, arrivals: Sequence[Arrival]) -> list[Record]:
         """The records of documents that came in part: they go on to the sites that they are for, as they are.
@@ -257,8 +213,15 @@ class Router:
                 continue
             payload, headers = document.payload, self._headers(arrival)
             assert isinstance(payload, bytes), "it has been matched"
+            onward = set()
+            if LINK + self.site in part.sites:
+                onward = {hop.neighbour for hop in self.table.hops(root, self.table.match([document])[0])}
             for neighbour, behind in self.sites.behind(self.site, root).items():
-                if not behind.isdisjoint(part.sites):
+                if neighbour in onward:
+                    addressed = json.dumps(json.loads(arrival.parts or "") | {"sites": [LINK + neighbour]})
+                    onward_headers = list((dict(headers) | {"parts": addressed.encode()}).items())
+                    records.append(Record(f"link.{neighbour}", document.document_id.encode(), payload, onward_headers))
+                elif not behind.isdisjoint(part.sites):
                     records.append(Record(f"link.{neighbour}", document.document_id.encode(), payload, headers))
         return records + self._answers([arrival.document for arrival in arrivals], parts)
 
@@ -309,11 +272,6 @@ def _for_subscribers(headers: Headers) -> Headers:
     named = dict(headers)
     named["root-site"] = named.pop("origin-site")
     return list(named.items())
-
-
-def _by_site(ids: Iterable[str]) -> dict[str, str]:
-    """The sites that queries stand for, each with its own id of one."""
-    return {site.removesuffix(IN_PARTS): query for site, _, query in (name.partition("\n") for name in ids)}
 
 
 def _unknown_root(document_id: str, root: str) -> SettingsError:

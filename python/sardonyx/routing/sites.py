@@ -33,11 +33,16 @@ class Sites:
         self.neighbours = {site: tuple(sorted(others - {site})) for site, others in sorted(neighbours.items())}
         if not self.neighbours:
             raise SettingsError("no links are given; a network needs at least one site")
+        self._numbers = {site: number for number, site in enumerate(self.neighbours)}
         self._tree = lru_cache(maxsize=None)(self._make_tree)
         self._behind = lru_cache(maxsize=None)(self._find_behind)
         unreached = self.neighbours.keys() - self._tree(next(iter(self.neighbours))).keys()
         if unreached:
             raise SettingsError(f"no links lead to {', '.join(sorted(unreached))}; all sites must be connected")
+
+    def bit(self, site: str) -> int:
+        """The bit of a site in a set of sites; all that know the same links use the same."""
+        return 1 << self._numbers[site]
 
     def _make_tree(self, root: str) -> dict[str, str | None]:
         """For each site the one from which it gets the documents of `root`."""

@@ -16,6 +16,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.model import Subscription
@@ -26,6 +27,7 @@ from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
 from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaException, Message, Producer, TopicPartition
 from sardonyx.routing.kafka.registrations import Registration, Source
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.topics import topic_problems
 from sardonyx.routing.router import Router
 from sardonyx.subscriptions import tabular
@@ -43,13 +45,25 @@ AGAIN_S = 1.0
 class Control:
     """A thread that keeps a router up to date, and leads if it is told to."""
 
-    def __init__(self, settings: SiteSettings, router: Router, population: Broker | None = None) -> None:
-        """`router` has no subscriptions yet. It gets no joins; `population`, if it is given, gets everything."""
+    def __init__(
+        self,
+        settings: SiteSettings,
+        router: Router,
+        population: Broker | None = None,
+        *,
+        subscriptions: LocalSubscriptions | None = None,
+        routes: bool = True,
+    ) -> None:
+        """`router` has no subscriptions yet. It gets no joins; `population`, if it is given, gets everything.
+
+        `subscriptions` takes the place of these two. Without `routes` the router learns nothing of other sites.
+        """
         self._settings = settings
         self._catalog = Catalog(settings)
         self._router = router
-        self._population = population
-        self._topics = {settings.topic(name): name for name in ("registrations", "interests")}
+        self._routes = routes
+        self.subscriptions = subscriptions or LocalSubscriptions(settings.site, router.broker, population)
+        self._topics = {settings.topic(name): name for name in ("registrations", "interests")[: 1 + routes]}
         self._own = OwnInterests(settings.site)
         self._all = Interests(settings.site, 0, QUERIES.empty_table())
         """Kept only where fewer are announced."""
@@ -67,8 +81,11 @@ class Control:
         """Whether this process is to announce things; set by whoever knows which process it is."""
         self.sources: dict[str, Mapping[str, Any]] = {}
         """The sources that are registered here."""
-        self.joins: set[str] = set()
+
+    @property
+    def joins(self) -> set[str]:
         """Joins that are registered here, which the router leaves out."""
+        return self.subscriptions.joins
 
     def start(self) -> None:
         """Wait until the router knows what the topics hold now."""
@@ -164,28 +181,14 @@ class Control:
             self._ready.set()
 
     def _register(self, changed: Mapping[str, Subscription | None]) -> None:
+        self.subscriptions.apply(changed)
+        if not self._routes:
+            return
         table = tabular.from_records((one, None) for one in changed.values() if one is not None).table
-        # New ones first: who replaces a subscription by another one hears of a document twice rather than never.
-        reports = [self._router.broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")))]
-        if self._population is not None:
-            reports.append(self._population.register_many(table))
-        # `register` writes nothing that is refused. If somebody else did, a former one of its id is gone from the
-        # topic, and whoever starts later finds neither: so it is here.
-        refused = {str(letter.subscription_id) for report in reports for letter in report.refused}
-        table = table.filter(pc.invert(pc.is_in(table["subscription_id"], pa.array(sorted(refused), pa.string()))))
-        gone = [name for name, one in changed.items() if one is None or name in refused]
-        joins = table.filter(pc.equal(table["language"], "xscl"))["subscription_id"].to_pylist()
-        self.joins = (self.joins - changed.keys()) | set(joins)
-        self._router.broker.unregister([*gone, *joins])
-        if self._population is not None:
-            self._population.unregister(gone)
-        elif joins:
-            LOG.warning(
-                "%s: joins are left out, for their state needs one process: %s; "
-                "`sardonyx route run --spark` runs them", self._settings.site, ", ".join(joins[:10])
-            )  # fmt: skip
-        for problem in dict.fromkeys(str(each) for report in reports for each in (*report.refused, *report.warnings)):
-            LOG.warning("%s: %s", self._settings.site, problem)
+        refused = pa.record_batch(_core.decompose(table, self._settings.limits.for_core())["errors"])["row"].to_pylist()
+        gone = [name for name, one in changed.items() if one is None]
+        gone += [table["subscription_id"][row].as_py() for row in refused]
+        table = table.filter(pc.invert(pc.is_in(table["subscription_id"], pa.array(gone, pa.string()))))
         if self._settings.most_queries is None:
             self._own.change(table, gone)
             return

@@ -25,6 +25,7 @@ TOPICS: Mapping[str, str] = {
     "dead-letters": "documents and subscriptions that could not be processed, with the reason",
     "registrations": "the subscriptions and sources of this site",
     "interests": "what the subscribers of all sites want",
+    "routes": "what is wanted behind each link; without it, this site makes all sites announce their queries to all",
     "links": "how far the links have been read; its partitions divide them among the workers",
 }
 """The topics of each site; and there is a topic `link.SITE` for each neighbour."""

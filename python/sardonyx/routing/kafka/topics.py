@@ -23,7 +23,7 @@ __all__ = [
     "topic_problems",
 ]
 
-_TABLES = ("registrations", "interests")
+_TABLES = ("registrations", "interests", "routes")
 _UNLIMITED = 3 * 10**12
 """A retention of 95 years or 3 TB, or more, is another way to say -1."""
 _COMPACT = {"cleanup.policy": "compact"}
@@ -91,7 +91,7 @@ def require_registrations(settings: SiteSettings) -> None:
 def topic_problems(settings: SiteSettings) -> Iterator[str]:
     """Why a site cannot run on its topics; lesser risks are logged as warnings. Raises `KafkaException`."""
     there = _partition_counts(settings)
-    if missing := [settings.topic(kind) for kind in (*TOPICS, *_links(settings)) if kind not in there]:
+    if missing := [settings.topic(kind) for kind in (*TOPICS, *_links(settings)) if kind not in {*there, "routes"}]:
         yield (
             f"the Kafka of {settings.site} has no topic {', '.join(missing)}, or its ACLs hide it; "
             "`sardonyx route topics FILE --create` creates missing topics"
@@ -124,6 +124,11 @@ def keeps_records(config: Mapping[str, str]) -> bool:
 
 
 def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+    if "routes" not in there and settings.neighbours:
+        yield (
+            f"without the topic {settings.topic('routes')}, every site holds the routing queries of all sites: run "
+            "`sardonyx route topics FILE --create`, and restart the workers"
+        )
     links = [kind for kind in _links(settings) if kind in configs]
     if compacted := [settings.topic(kind) for kind in links if "compact" in configs[kind]["cleanup.policy"]]:
         yield (
@@ -131,7 +136,7 @@ def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[st
             "cleanup.policy=delete"
         )
     limits = {kind: int(config["max.message.bytes"]) for kind, config in configs.items()}
-    needed = dict.fromkeys(("matched", *links), limits.get("documents", 0)) | {"interests": PART_BYTES}
+    needed = dict.fromkeys(("matched", *links), limits.get("documents", 0)) | dict.fromkeys(_TABLES[1:], PART_BYTES)
     for kind, size in needed.items():
         if limits.get(kind, size) < size:
             yield f"{settings.topic(kind)} may refuse large records: raise its max.message.bytes to {size}"
