@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import re
 import statistics
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from pathlib import Path
@@ -14,15 +14,25 @@ import pyarrow as pa
 from sardonyx import _core, workloads
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import StrategyName
-from sardonyx.workloads import load
+from sardonyx.workloads import Workload, load
 
-__all__ = ["Measured", "Transformations", "build", "draw", "measure", "transformation_table"]
+__all__ = ["Measured", "Transformations", "build", "draw", "draw_as_in_paper", "measure", "transformation_table"]
 
 _SAMPLES = 200
 """The first documents of a workload, which its queries are drawn from; what is measured are documents after them."""
 
-_ENDLESS = 1_000_000_000
-"""Queries of a workload of which only some are taken."""
+_PAPER: dict[str, tuple[dict[str, Any], str]] = {
+    "Bib": ({"doc_depth": 4, "max_repeats": 5, "repeats": {"book": (1, 20)}}, r"(/+bib)?/+book"),
+    "Book": ({"doc_depth": 5, "max_repeats": 4, "repeats": {"section": (1, 12)}}, r"(/+\w+){0,2}/+(section|figure)"),
+}
+"""The paper's documents, and its binding paths of at most D1 steps. Its numbers of books and sections are taken as
+maxima, because only that gives its mean sizes of 149 and 83 elements."""
+
+_RELATIVE = re.compile(r"\$v/[^ }]*")
+_RELATIVE_STEPS = 2
+"""The paper's D2."""
+_TRIES = 200
+"""Queries that are drawn at most for each one that is kept."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,21 +63,41 @@ class Measured:
     """Size of all results; none where groups were made."""
 
 
-def draw(
-    name: str, count: int, documents: int, *, max_value: int | None = None, element: str = "", **shape: float
-) -> Transformations:
-    """So many transformations and documents of a set.
+def draw(name: str, count: int, documents: int) -> Transformations:
+    """So many transformations and documents of a set, in its own shape."""
+    workload = load(name, documents=_SAMPLES + documents, subscriptions=count)
+    return _drawn(workload, list(workload.subscriptions))
 
-    `max_value`: the range of the values of the documents; `element`: the name of what all variables stand for; `shape`:
-    parameters of the queries that differ from the set's.
-    """
-    given: Mapping[str, Any] = {} if max_value is None else {"max_value": max_value}
-    most = _ENDLESS if element else count
-    workload = load(name, documents=_SAMPLES + documents, subscriptions=most, document_shape=given, query_shape=shape)
+
+def draw_as_in_paper(
+    name: Literal["Bib", "Book"], count: int, documents: int, max_value: int = 10, predicates: int = 1, returns: int = 2
+) -> Transformations:
+    """So many distinct transformations, and documents, with the parameters of Diao and Franklin, 6.1 to 6.3."""
+    shape, binding = _PAPER[name]
+    paths = {"depth": shape["doc_depth"], "wildcard": 0, "descendant": 0.2, "skip": 0.5, "distinct": False}
+    workload = load(
+        f"{name.lower()}-flwr",
+        documents=_SAMPLES + documents,
+        subscriptions=_TRIES * count,
+        document_shape={**shape, "max_value": max_value},
+        query_shape={**paths, "predicates": predicates, "returns": returns},
+    )
+    queries: dict[tuple[str, ...], str] = {}
+    for query in workload.subscriptions:
+        _, _, _, source, *_ = query.split(" ", 4)
+        relative = sorted(_RELATIVE.findall(query))
+        if re.fullmatch(binding, source) and all(len(re.findall("/+", path)) <= _RELATIVE_STEPS for path in relative):
+            # Queries that differ only in the order of their predicates or return paths count as one.
+            queries.setdefault((source, *relative), query)
+            if len(queries) == count:
+                return _drawn(workload, list(queries.values()))
+    raise AssertionError(f"there are only {len(queries)} distinct queries of this shape")
+
+
+def _drawn(workload: Workload, queries: list[str]) -> Transformations:
     texts = list(islice(workload.documents, _SAMPLES, None))
-    queries = (query for query in workload.subscriptions if not element or f"/{element} where " in query)
-    dtd = read_schema(Path(workloads.__file__).parent / "data" / f"{name.partition('-')[0]}.dtd")
-    return Transformations(list(islice(queries, count)), texts, dtd, [_core.Document.parse(text) for text in texts])
+    dtd = read_schema(Path(workloads.__file__).parent / "data" / f"{workload.name.partition('-')[0]}.dtd")
+    return Transformations(queries, texts, dtd, [_core.Document.parse(text) for text in texts])
 
 
 def transformation_table(queries: list[str]) -> pa.Table:

@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -19,13 +19,14 @@ import pyarrow as pa
 from tests.support.servers import postgresql
 
 from benchmarks.measure import Figure
-from benchmarks.peers.sql_plans import PLANS, SqlPlans
+from benchmarks.peers.sql_plans import MODELLED, PLANS, SqlPlans
+from benchmarks.quotes import Quotes
 from sardonyx import Broker
 from sardonyx.relational import Matcher, install
 from sardonyx.store import Store
 from sardonyx.workloads import load
 
-__all__ = ["plans", "run"]
+__all__ = ["plans", "run", "tables"]
 
 _ROUNDS = 3
 # Processor time of each database against that of the index in memory, by workload.
@@ -34,6 +35,8 @@ _BARS = {
     "nasa": {"duckdb": 4.0, "sqlite": 7.0, "postgresql": 12.0},
 }
 _CHANGED = 1_000
+_NASA_OF_THE_PAPER = {"predicates": 7, "equality": 0.8}
+"""The queries of section 5.2. The set's own have 1.15 equalities on average."""
 
 
 def _server_seconds(pid: int | None) -> float:
@@ -60,17 +63,17 @@ def _processor_seconds(work: Callable[[], object], pid: int | None = None, round
     return min(times)
 
 
-def _workload(name: str, subscriptions: int, stack: ExitStack) -> Iterator[Figure]:
+def _workload(name: str, subscriptions: int, shape: dict[str, float], stack: ExitStack) -> Iterator[Figure]:
     """One population and its documents on all databases."""
     sizes: dict[str, Any] = {"documents": 10_000, "notifications": 10_000} if name == "stock" else {"documents": 500}
-    workload = load(name, subscriptions=subscriptions, **sizes)
+    workload = load(name, subscriptions=subscriptions, query_shape=shape, **sizes)
     documents = pa.array(list(workload.documents), pa.binary())
     broker = Broker()
     broker.register_many(workload.batches())
     broker.compact()
     expected = broker.match_batch(documents, threads=1).matches.num_rows
     memory = _processor_seconds(lambda: broker.match_batch(documents, threads=1))
-    title = f"{name}, {subscriptions:,} subscriptions, {len(documents):,} documents"
+    title = f"{name}, {subscriptions:,} subscriptions, {len(documents):,} documents{', as in 5.2' if shape else ''}"
     yield Figure(title, "index in memory", memory, "s", details={"found": expected})
     url = stack.enter_context(postgresql.running())
     file = Path(stack.enter_context(tempfile.TemporaryDirectory()), "store.db")
@@ -88,7 +91,8 @@ def _workload(name: str, subscriptions: int, stack: ExitStack) -> Iterator[Figur
             pid = _server_process(matcher)
             seconds = _processor_seconds(lambda matcher=matcher: matcher.match_batch(documents, threads=1), pid)  # type: ignore[misc]
             yield Figure(title, engine, seconds, "s")
-            yield Figure(title, f"{engine} against the index in memory", seconds / memory, "times", _BARS[name][engine])
+            bar = None if shape else _BARS[name][engine]
+            yield Figure(title, f"{engine} against the index in memory", seconds / memory, "times", bar)
             if engine == "sqlite":
                 yield from _changes(store, matcher, documents, title)
             matcher.close()
@@ -166,47 +170,55 @@ def _in_little_memory(file: Path, title: str) -> Figure:
     return Figure(title, "sqlite, size of the store against memory", file.stat().st_size / grown, "times", 4.0, True)
 
 
-def plans(subscriptions: int, messages: int, notifications: int) -> Iterator[Figure]:
-    """The paper's plans and ours on SQLite and DuckDB, all with the same number of notifications.
+def plans(quotes: Quotes, title: str, at: int, axis: str) -> Iterator[Figure]:
+    """The paper's plans and ours on SQLite and DuckDB, all with the same number of notifications, and the cost metric.
 
     The time of the paper's plans is that of one statement; ours includes reading XML and naming subscriptions.
     """
-    workload = load("stock", documents=messages, subscriptions=subscriptions, notifications=notifications)
-    payloads = pa.array(list(workload.documents), pa.binary())
-    title = f"plans in SQL, {subscriptions:,} subscriptions, {messages:,} messages"
-    axis = "notifications"
+    payloads = pa.array(quotes.documents(), pa.binary())
     with Store() as store:
-        store.register_many(workload.batches())
+        store.register_many(quotes.subscriptions())
         for engine in ("sqlite", "duckdb"):
             matcher = Matcher(store, None if engine == "sqlite" else engine)
             matcher.update()
             expected = matcher.match_batch(payloads, threads=1).matches.num_rows
             own = _processor_seconds(lambda matcher=matcher: matcher.match_batch(payloads, threads=1))  # type: ignore[misc]
             matcher.close()
-            yield Figure(title, f"{engine}, ours", own, "s", details={"found": expected}, at=notifications, axis=axis)
-            per_row = 0.0
-            theirs = SqlPlans(engine, workload.subscriptions, workload.documents)
-            for plan in PLANS:
-                found: list[int] = []
-                seconds = _processor_seconds(
-                    lambda plan=plan, theirs=theirs, found=found: found.append(theirs.match(plan)),  # type: ignore[misc]
-                    rounds=1,
-                )
-                if found != [expected]:
-                    raise AssertionError(f"{engine}, {plan}: {found[0]} notifications, not {expected}")
-                yield Figure(title, f"{engine}, {plan}", seconds, "s", at=notifications, axis=axis)
-                # What a row costs is told from the first plan.
-                per_row = seconds / theirs.rows(plan) if plan == PLANS[0] else per_row
-                name = f"{engine}, {plan} by the cost model"
-                yield Figure(title, name, per_row * theirs.rows(plan), "s", at=notifications, axis=axis)
-            theirs.close()
+            yield Figure(title, f"{engine}, ours", own, "s", details={"found": expected}, at=at, axis=axis)
+            with closing(SqlPlans(engine, quotes)) as theirs:
+                for plan in PLANS:
+                    began = time.process_time()
+                    found = theirs.match(plan)
+                    seconds = time.process_time() - began
+                    if found != expected:
+                        raise AssertionError(f"{engine}, {plan}: {found} notifications, not {expected}")
+                    yield Figure(title, f"{engine}, {plan}", seconds, "s", at=at, axis=axis)
+                if engine == "sqlite":
+                    costs = {str(plan): theirs.cost(plan) for plan in PLANS}
+                    costs |= {f"{plan} by the cost model": theirs.modelled(plan) for plan in MODELLED}
+    for name, cost in costs.items():
+        yield Figure(f"{title}, index lookups", name, cost.lookups / len(payloads), "a message", at=at, axis=axis)
+        yield Figure(f"{title}, rows retrieved", name, cost.rows / len(payloads), "a message", at=at, axis=axis)
+
+
+def tables(subscriptions: int, messages: int) -> Iterator[Figure]:
+    """Tables 5.1 and 5.2, with a thousand subscriptions for each symbol and the paper's notifications per message."""
+    symbols, title = max(1, subscriptions // 1000), "plans in SQL, table 5"
+    for notifications in (messages // 10, messages, 10 * messages, 100 * messages):
+        quotes = Quotes.draw(subscriptions, messages, notifications, symbols)
+        yield from plans(quotes, f"{title}.1, {subscriptions:,} subscriptions", notifications, "notifications")
+    for count in (subscriptions // 10, subscriptions // 5, subscriptions):
+        quotes = Quotes.draw(count, messages, 10 * messages * count / subscriptions, symbols)
+        yield from plans(quotes, f"{title}.2, {messages:,} messages", count, "subscriptions")
 
 
 def run(full: bool) -> Iterator[Figure]:
     """The paper's plans; then quotes, which are flat, and bushy queries over astronomical records."""
-    for subscriptions in (10_000, 100_000, 1_000_000) if full else (10_000,):
-        for notifications in (1_000, 10_000, 100_000, 1_000_000):
-            yield from plans(subscriptions, 10_000, notifications)
-    for name, subscriptions in (("stock", 1_000_000 if full else 100_000), ("nasa", 80_000 if full else 20_000)):
+    yield from tables(1_000_000, 10_000) if full else tables(20_000, 300)
+    for name, subscriptions, shape in (
+        ("stock", 1_000_000 if full else 100_000, {}),
+        ("nasa", 80_000 if full else 20_000, {}),
+        ("nasa", 130_000 if full else 10_000, _NASA_OF_THE_PAPER),
+    ):
         with ExitStack() as stack:
-            yield from _workload(name, subscriptions, stack)
+            yield from _workload(name, subscriptions, shape, stack)

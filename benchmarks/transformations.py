@@ -1,4 +1,4 @@
-"""Transformations: the experiments of Diao and Franklin, VLDB 2003, section 6, redrawn with their axes.
+"""Transformations: the experiments of Diao and Franklin, VLDB 2003, section 6, under the numbers of its figures.
 
 All times leave parsing out and are those of one thread. Unless text is named they end with groups: which bindings count
 and which nodes belong to them, before the message factory writes XML.
@@ -10,13 +10,13 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from multiprocessing import get_context
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from lxml import etree
 
 from benchmarks.measure import Figure, median_ms, resident_bytes
 from benchmarks.peers.saxon_transformations import SaxonTransformations
-from benchmarks.plans import Measured, Transformations, build, draw, measure, transformation_table
+from benchmarks.plans import Measured, Transformations, build, draw, draw_as_in_paper, measure, transformation_table
 from sardonyx import _core
 from sardonyx.settings import StrategyName
 
@@ -25,47 +25,42 @@ __all__ = ["FULL", "REDUCED", "Sizes", "figures", "run"]
 _PATHS: tuple[StrategyName, ...] = ("F", "FW", "FWR")
 _AXIS = "queries"
 _NAME = "transformations"
+_MANY_VALUES = 100
+"""MaxValue where the number of queries varies: the paper says so for Bib, and names none for Book."""
 _BOOK_BARS = {50_000: 3.0}
 _BIB_BARS = {40_000: 3.0}
-_PLAN_BARS = {100_000: 6.0}
-"""Milliseconds a document to reach, by number of queries."""
+_PLAN_BARS = {120_000: 6.0}
+"""Milliseconds a document for shared post-processing to reach, by number of queries."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sizes:
-    """How much is measured."""
+    """How much is measured; the defaults are the paper's."""
 
-    documents: int
-    bib: tuple[int, ...]
-    book: tuple[int, ...]
-    plans: tuple[int, ...]
-    """Numbers of unique plans of the last curve."""
-    varied: int
-    """Queries where something else than their number varies."""
-    registered: int
+    documents: int = 180
+    basic: int = 5_000
+    """Queries of figures 7 to 9; figure 10 has twice as many."""
+    bib: tuple[int, ...] = (5_000, 10_000, 20_000, 30_000, 40_000)
+    book: tuple[int, ...] = (10_000, 20_000, 30_000, 40_000, 50_000)
+    plans: tuple[int, ...] = (12_000, 30_000, 60_000, 120_000)
+    """Queries of figure 12, of which some share a plan."""
+    predicates: tuple[int, ...] = (1, 2, 3)
+    returns: tuple[int, ...] = (1, 2, 3, 4)
+    registered: int = 100_000
     beside: int = 1_000
     """Queries that peers are given."""
-    ranges: tuple[int, ...] = (10, 20, 50, 100, 200)
-    predicates: tuple[int, ...] = (1, 2, 3, 4)
-    returns: tuple[int, ...] = (1, 2, 3, 4)
     rounds: int = 3
 
 
-REDUCED = Sizes(40, (1_000, 3_000, 10_000), (1_000, 3_000, 10_000), (5_000, 10_000, 20_000), 3_000, 20_000)
-FULL = Sizes(
-    100,
-    (1_000, 5_000, 10_000, 20_000, 40_000),
-    (1_000, 5_000, 10_000, 25_000, 50_000),
-    (10_000, 25_000, 50_000, 100_000),
-    20_000,
-    100_000,
-)
+FULL = Sizes()
+REDUCED = Sizes(20, 2_000, (1_000, 3_000, 10_000), (3_000, 10_000), (5_000, 10_000, 20_000), registered=20_000)
 
-Times = dict[tuple[str, int], float]
-"""Milliseconds a document by curve and number of queries."""
 
-_DTD = ", DTD"
-"""Ends the names of curves of plans that make use of the DTD."""
+class _Run(NamedTuple):
+    """What one strategy took, and the sizes of its index and results."""
+
+    measured: Measured
+    details: dict[str, float]
 
 
 def _details(index: _core.Index, measured: Measured) -> dict[str, float]:
@@ -75,155 +70,103 @@ def _details(index: _core.Index, measured: Measured) -> dict[str, float]:
 
 
 def _strategies(
-    drawn: Transformations, strategies: tuple[StrategyName, ...], sizes: Sizes, with_dtd: bool = False
-) -> dict[str, tuple[Measured, dict[str, float]]]:
-    """Each strategy on the same queries and documents, perhaps with the DTD as well; all have to find the same."""
-    found = {}
-    for dtd, ending in ((None, ""), (drawn.dtd, _DTD)) if with_dtd else ((None, ""),):
-        own = {}
-        for strategy in strategies:
-            index = build(drawn.queries, strategy, dtd)
-            measured = measure(index, drawn.parsed, rounds=sizes.rounds)
-            own[f"{strategy}{ending}"] = (measured, _details(index, measured))
-        # The results of a plan are counted once, and with the DTD some queries share one.
-        if len({(measured.results, measured.groups) for measured, _ in own.values()}) != 1:
-            raise AssertionError(f"the strategies find different results: {own}")
-        found.update(own)
+    drawn: Transformations, strategies: tuple[StrategyName, ...], sizes: Sizes, with_dtd: bool = True
+) -> dict[str, _Run]:
+    """Each strategy on the same queries and documents; all have to find the same."""
+    found: dict[str, _Run] = {}
+    for strategy in strategies:
+        index = build(drawn.queries, strategy, drawn.dtd if with_dtd else None)
+        measured = measure(index, drawn.parsed, rounds=sizes.rounds)
+        found[strategy] = _Run(measured, _details(index, measured))
+    if len({(measured.results, measured.groups) for measured, _ in found.values()}) != 1:
+        raise AssertionError(f"the strategies find different results: {found}")
     return found
 
 
-def _by_number(
-    name: str, label: str, counts: tuple[int, ...], bars: dict[int, float], sizes: Sizes
+def _curves(
+    title: str, found: dict[str, _Run], at: float, axis: str, about: str, bar: float | None = None
 ) -> Iterator[Figure]:
-    """Figures 7 or 8, and 9: what the sharing of paths, and of the work after it, brings by number of queries."""
-    what = label.partition(", ")[2]
-    about = (
-        f"time by number of queries over {what} documents, by which clauses share their paths: F, FW, FWR; "
-        "with the DTD and without"
-    )
-    shared_about = "one plan after the other (FWR) against shared post-processing, by number of queries"
-    times: Times = {}
-    drawn = draw(name, counts[-1], sizes.documents)
-    for count in counts:
-        part = replace(drawn, queries=drawn.queries[:count])
-        found = _strategies(part, (*_PATHS, "shared"), sizes, with_dtd=True)
-        for strategy, (measured, details) in found.items():
-            times[strategy, count] = ms = measured.ms
-            place: dict[str, Any] = {"at": count, "axis": _AXIS, "details": details}
-            if strategy.removesuffix(_DTD) in _PATHS:
-                yield Figure(f"{_NAME}, {label}", strategy, ms, "ms/document", about=about, **place)
-            if strategy in ("FWR", "shared"):
-                bar = bars.get(count) if strategy == "shared" else None
-                title = f"{_NAME}, figure 9"
-                yield Figure(title, f"{what}, {strategy}", ms, "ms/document", bar, about=shared_about, **place)
-    yield from _savings(what, counts[-1], found)
-    yield from _orderings(what, counts[-1], times)
-    yield from _breakdown(what, drawn, sizes)
-
-
-def _savings(what: str, count: int, found: dict[str, tuple[Measured, dict[str, float]]]) -> Iterator[Figure]:
-    """Tables 2 and 3: what each kind of sharing saves, with the DTD and without, and what is left to be shared."""
-    about = (
-        f"what each strategy saves for {count:,} queries over {what} documents, with the DTD and without: time of path "
-        "matching and of the rest, and the paths, streams, conditions and plans that are left"
-    )
     for name, (measured, details) in found.items():
-        title = f"{_NAME}, tables 2 and 3, {what}"
-        yield Figure(title, f"{name}, paths", measured.path_ms, "ms/document", about=about, details=details)
-        rest = measured.ms - measured.path_ms
-        yield Figure(title, f"{name}, after the paths", rest, "ms/document", about=about, details=details)
-    for name in ("shared", f"shared{_DTD}"):
-        for part in ("plan_paths", "plan_streams", "plan_conditions", "plans"):
-            label = f"{name}, {part.replace('plan_', '')}"
-            yield Figure(f"{_NAME}, tables 2 and 3, {what}, sharing", label, found[name][1][part], "in the population")
+        place: dict[str, Any] = {"details": details, "at": at, "axis": axis, "about": about}
+        yield Figure(f"{_NAME}, {title}", name, measured.ms, "ms/document", bar if name == "shared" else None, **place)
 
 
-def _orderings(what: str, count: int, times: Times) -> Iterator[Figure]:
-    """Whether the orderings that the paper reports hold here, at the largest number of queries."""
-    title = f"{_NAME}, orderings"
-    for slow, fast in (("F", "FW"), ("F", "FWR"), ("FWR", "shared")):
-        ratio = times[slow, count] / times[fast, count]
-        verdict = "holds" if ratio >= 1 else "does not hold"
-        about = (
-            f"that {slow} is slower than {fast} {verdict} for {count:,} queries over {what} documents "
-            f"({times[slow, count]:.3g} and {times[fast, count]:.3g} ms)"
+def _phases(title: str, name: str, run: _Run, **place: Any) -> Iterator[Figure]:
+    """The paper's tables of costs by operator, as far as these plans have its operators."""
+    about = "time of path matching, and of the selections, joins and groups after it"
+    for phase, ms in (("paths", run.measured.path_ms), ("after the paths", run.measured.ms - run.measured.path_ms)):
+        yield Figure(
+            f"{_NAME}, {title}", f"{name}, {phase}", ms, "ms/document", details=run.details, about=about, **place
         )
-        yield Figure(title, f"{what}, {slow} against {fast}", ratio, "times", 1.0, at_least=True, about=about)
 
 
-def _breakdown(what: str, drawn: Transformations, sizes: Sizes) -> Iterator[Figure]:
-    """Tables 4 and 5: where the time of shared processing goes, and how much is left to do after sharing."""
-    count = len(drawn.queries)
-    title = f"{_NAME}, tables 4 and 5, {what}, {count:,} queries"
-    index = build(drawn.queries)
-    groups = measure(index, drawn.parsed, rounds=sizes.rounds)
-    text = measure(index, drawn.parsed, "text", sizes.rounds)
-    about = (
-        "time by phase, and what is shared: distinct paths, streams (paths below a variable), conditions and plans; "
-        "text is what writing XML takes longer than listing groups"
+def _ordering(where: str, found: dict[str, _Run], slow: str, fast: str) -> Figure:
+    """Whether an ordering that the paper reports holds here."""
+    one, other = found[slow].measured.ms, found[fast].measured.ms
+    verdict = "holds" if one >= other else "does not hold"
+    about = f"that {slow} is slower than {fast} {verdict} in {where} ({one:.3g} and {other:.3g} ms)"
+    return Figure(
+        f"{_NAME}, orderings", f"{where}, {slow} against {fast}", one / other, "times", 1.0, True, about=about
     )
-    details = _details(index, groups)
-    phases = {
-        "path matching": groups.path_ms,
-        "selections, joins and groups": groups.ms - groups.path_ms,
-        "text": max(0.0, text.ms - groups.ms),
-    }
-    for phase, ms in phases.items():
-        yield Figure(title, phase, ms, "ms/document", about=about, details=details)
-    yield Figure(title, "all results as text, against groups", text.ms / groups.ms, "times", 3.0, about=about)
-    for name in ("plan_paths", "plan_streams", "plan_conditions", "plans"):
-        yield Figure(title, name.replace("plan_", ""), details[name], "in the population", about=about)
-    for name in ("candidates", "results", "groups"):
-        yield Figure(title, name, details[name], "a document", about=about)
-    yield Figure(title, "size of all results", text.text_bytes / 1000, "kB/document", about=about)
 
 
-def _by_selectivity(sizes: Sizes) -> Iterator[Figure]:
-    """Figure 10: shared and separate work after the paths, by how many of the queries have a result."""
-    about = (
-        f"FWR against shared post-processing for {sizes.varied:,} queries over Bib documents, by the share of queries "
-        "with a result in a document, which follows from the range that all values are drawn from; with the DTD and "
-        "without"
-    )
-    for most in sizes.ranges:
-        drawn = draw("bib-flwr", sizes.varied, sizes.documents, max_value=most)
-        for strategy, (measured, details) in _strategies(drawn, ("FWR", "shared"), sizes, with_dtd=True).items():
-            at = round(measured.results / sizes.varied * 100, 3)
-            said: dict[str, Any] = {**details, "range": float(most)}
-            yield Figure(
-                f"{_NAME}, figure 10", strategy, measured.ms, "ms/document", at=at, axis="% of queries with a result",
-                details=said, about=about,
-            )  # fmt: skip
+def _basic(title: str, name: Literal["Bib", "Book"], count: int, sizes: Sizes) -> Iterator[Figure]:
+    """Figure 7 with tables 2 and 3, or figure 10: which clauses share their paths, by what plans are optimised with."""
+    drawn = draw_as_in_paper(name, count, sizes.documents)
+    about = f"{count:,} queries over {name} documents, optimised by the query alone, Opt(q), or with the DTD too"
+    for level, with_dtd in (("Opt(q)", False), ("Opt(q+dtd)", True)):
+        found = _strategies(drawn, (*_PATHS, "shared"), sizes, with_dtd)
+        for strategy, (measured, details) in found.items():
+            label = f"{strategy}, {level}"
+            yield Figure(f"{_NAME}, {title}", label, measured.ms, "ms/document", details=details, about=about)
+        if name == "Bib":
+            yield from _phases("table 2", f"FWR, {level}", found["FWR"])
+            for part in ("plan_paths", "plan_streams", "plan_conditions", "plans"):
+                label = f"{level}, {part.removeprefix('plan_')}"
+                yield Figure(f"{_NAME}, table 3", label, found["shared"].details[part], "in the population")
+    yield from (_ordering(title, found, slow, "FWR") for slow in ("F", "FW"))
 
 
-def _by_shape(parameter: Literal["predicates", "returns"], values: tuple[int, ...], sizes: Sizes) -> Iterator[Figure]:
-    """Figure 11: time by the number of comparisons, or of return paths, of a query."""
-    what = {"predicates": "comparisons of a query", "returns": "return paths of a query"}[parameter]
-    about = (
-        f"FWR against shared post-processing for {sizes.varied:,} queries over the books of Bib documents, by the "
-        f"number of {what}"
-    )
-    for value in values:
-        drawn = draw("bib-flwr", sizes.varied, sizes.documents, element="book", **{parameter: value})
-        for strategy, (measured, details) in _strategies(drawn, ("FWR", "shared"), sizes).items():
-            title = f"{_NAME}, figure 11, {parameter}"
-            place: dict[str, Any] = {"at": value, "axis": what, "details": details}
-            yield Figure(title, strategy, measured.ms, "ms/document", about=about, **place)
+def _by_shape(title: str, parameter: Literal["predicates", "returns"], sizes: Sizes) -> Iterator[Figure]:
+    """Figure 8 or 9: time by the number of predicates, or of return paths, of a query."""
+    axis = {"predicates": "predicates of a query", "returns": "return paths of a query"}[parameter]
+    about = f"{sizes.basic:,} queries over Bib documents, with the DTD, by the number of {axis}"
+    for value in getattr(sizes, parameter):
+        drawn = draw_as_in_paper("Bib", sizes.basic, sizes.documents, **{parameter: value})
+        yield from _curves(title, _strategies(drawn, (*_PATHS, "shared"), sizes), value, axis, about)
 
 
-def _scalability(sizes: Sizes) -> Iterator[Figure]:
-    """Figure 12: shared processing up to very many plans of which no two are the same."""
-    title = f"{_NAME}, figure 12"
-    about = "shared processing over Book documents by number of plans, no two of which are the same"
-    drawn = draw("book-flwr", sizes.plans[-1], sizes.documents)
-    for count in sizes.plans:
-        index = build(drawn.queries[:count])
-        place: dict[str, Any] = {"at": index.stats()["plans"], "axis": "unique plans", "about": about}
-        for form in ("groups", "text"):
-            measured = measure(index, drawn.parsed, form, sizes.rounds)
-            bar = _PLAN_BARS.get(count) if form == "groups" else None
-            details = _details(index, measured)
-            yield Figure(title, form, measured.ms, "ms/document", bar, details=details, **place)
+def _growing(name: Literal["Bib", "Book"], counts: tuple[int, ...], sizes: Sizes) -> Iterator[Transformations]:
+    drawn = draw_as_in_paper(name, counts[-1], sizes.documents, _MANY_VALUES)
+    return (replace(drawn, queries=drawn.queries[:count]) for count in counts)
+
+
+def _by_number(sizes: Sizes) -> Iterator[Figure]:
+    """Figure 11, and tables 4 and 5: time by the number of queries."""
+    about = "time by number of queries over Bib documents, with the DTD"
+    for count, drawn in zip(sizes.bib, _growing("Bib", sizes.bib, sizes), strict=True):
+        found = _strategies(drawn, (*_PATHS, "shared"), sizes)
+        yield from _curves("figure 11", found, count, _AXIS, about, _BIB_BARS.get(count))
+    yield from (_ordering("figure 11", found, "F", fast) for fast in ("FW", "FWR"))
+    for count, drawn in zip(sizes.book, _growing("Book", sizes.book, sizes), strict=True):
+        found = _strategies(drawn, ("FWR", "shared"), sizes)
+        yield from _curves("tables 4 and 5", found, count, _AXIS, "Book documents, with the DTD", _BOOK_BARS.get(count))
+        yield from _phases("table 4", "FWR", found["FWR"], at=count, axis=_AXIS)
+        yield from _phases("table 5", "shared", found["shared"], at=count, axis=_AXIS)
+
+
+def _by_plans(sizes: Sizes) -> Iterator[Figure]:
+    """Figure 12: FWR against shared post-processing; and, beyond the paper, what writing the results as XML adds."""
+    about = "FWR against shared post-processing over Book documents, with the DTD, by number of unique plans"
+    for count, drawn in zip(sizes.plans, _growing("Book", sizes.plans, sizes), strict=True):
+        found = _strategies(drawn, ("FWR", "shared"), sizes)
+        plans = found["shared"].details["plans"]
+        yield from _curves("figure 12", found, plans, "unique plans", about, _PLAN_BARS.get(count))
+    yield _ordering("figure 12", found, "FWR", "shared")
+    text = measure(build(drawn.queries, dtd=drawn.dtd), drawn.parsed, "text", sizes.rounds)
+    title = f"{_NAME}, results as text, Book, {count:,} queries"
+    yield Figure(title, "all results as text, against groups", text.ms / found["shared"].measured.ms, "times", 3.0)
+    yield Figure(title, "size of all results", text.text_bytes / 1000, "kB/document")
 
 
 def _growth(name: str, count: int, documents: int) -> tuple[float, float, float]:
@@ -289,12 +232,12 @@ def _beside_peers(sizes: Sizes) -> Iterator[Figure]:
 def figures(sizes: Sizes) -> Iterator[Figure]:
     """All of it, in these sizes."""
     yield from _registration(sizes)
-    yield from _by_number("bib-flwr", "figure 7, Bib", sizes.bib, _BIB_BARS, sizes)
-    yield from _by_number("book-flwr", "figure 8, Book", sizes.book, _BOOK_BARS, sizes)
-    yield from _by_selectivity(sizes)
-    yield from _by_shape("predicates", sizes.predicates, sizes)
-    yield from _by_shape("returns", sizes.returns, sizes)
-    yield from _scalability(sizes)
+    yield from _basic("figure 7", "Bib", sizes.basic, sizes)
+    yield from _by_shape("figure 8", "predicates", sizes)
+    yield from _by_shape("figure 9", "returns", sizes)
+    yield from _basic("figure 10", "Book", 2 * sizes.basic, sizes)
+    yield from _by_number(sizes)
+    yield from _by_plans(sizes)
     yield from _beside_peers(sizes)
 
 

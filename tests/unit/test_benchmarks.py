@@ -14,8 +14,9 @@ from benchmarks import contenders, corpora, endpoints, events, joins, relational
 from benchmarks.__main__ import BENCHMARKS
 from benchmarks.measure import Figure, median_ms, write
 from benchmarks.peers.lxml_loop import LxmlLoop
-from benchmarks.peers.sql_plans import PLANS
+from benchmarks.peers.sql_plans import MODELLED, PLANS
 from benchmarks.population import bare_parse_ms, time_population
+from benchmarks.quotes import Quotes
 
 pytestmark = pytest.mark.slow
 
@@ -58,10 +59,9 @@ def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
         bib=(20, 40),
         book=(20, 40),
         plans=(30, 60),
-        varied=30,
+        basic=30,
         registered=50,
         beside=20,
-        ranges=(5, 20),
         predicates=(1, 2),
         returns=(1, 3),
         rounds=1,
@@ -69,16 +69,15 @@ def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
     figures = list(transformations.figures(sizes))
     assert all(figure.value > 0 for figure in figures if figure.unit == "ms/document" and figure.name != "text")
     titles = {figure.benchmark for figure in figures}
-    assert titles >= {f"transformations, figure {number}" for number in ("7, Bib", "8, Book", 9, 10, 12)}
-    assert [figure.at for figure in figures if figure.benchmark.endswith("figure 12")] == [30, 30, 60, 60]
-    assert {figure.name for figure in figures if figure.benchmark.endswith("7, Bib")} == {
-        f"{name}{dtd}" for name in ("F", "FW", "FWR") for dtd in ("", ", DTD")
+    assert titles >= {f"transformations, figure {number}" for number in range(7, 13)}
+    assert titles >= {f"transformations, table {number}" for number in range(2, 6)}
+    assert {figure.name for figure in figures if figure.benchmark.endswith("figure 7")} == {
+        f"{name}, Opt({level})" for name in ("F", "FW", "FWR", "shared") for level in ("q", "q+dtd")
     }
-    assert {figure.name for figure in figures if figure.benchmark.endswith("figure 10")} == {
-        f"{name}{dtd}" for name in ("FWR", "shared") for dtd in ("", ", DTD")
-    }
-    saved = {figure.name: figure.value for figure in figures if figure.benchmark.endswith("Bib, sharing")}
-    assert saved["shared, DTD, paths"] < saved["shared, paths"]
+    for number, places in ((8, {1, 2}), (9, {1, 3}), (11, {20, 40})):
+        assert {figure.at for figure in figures if figure.benchmark.endswith(f"figure {number}")} == places
+    saved = {figure.name: figure.value for figure in figures if figure.benchmark.endswith("table 3")}
+    assert saved["Opt(q+dtd), paths"] < saved["Opt(q), paths"]
     page = write(figures, {}, tmp_path, {}).read_text()
     assert "that FWR is slower than shared" in page
 
@@ -90,10 +89,15 @@ def test_endpoints_in_tiny_sizes(tmp_path: Path) -> None:
 
 def test_plans_in_sql_agree() -> None:
     """The benchmark itself compares how many notifications each plan finds."""
-    figures = list(relational.plans(500, 200, 2_000))
+    figures = list(relational.plans(Quotes.draw(1_000, 60, 1_200, symbols=2), "plans", 1, "axis"))
     names = {figure.name for figure in figures}
     assert {f"{engine}, {plan}" for engine in ("sqlite", "duckdb") for plan in ("ours", *PLANS)} < names
-    assert figures[0].details["found"] > 1_000
+    assert figures[0].details["found"] > 500
+    for metric in ("index lookups", "rows retrieved"):
+        cost = {figure.name: figure.value for figure in figures if figure.benchmark.endswith(metric)}
+        assert cost["buckets"] < cost["shared"] < cost["recursive"]
+        for plan in MODELLED:
+            assert cost[f"{plan} by the cost model"] == pytest.approx(cost[plan], rel=0.15)
 
 
 @pytest.mark.slow

@@ -1,8 +1,8 @@
 """Stock messages and subscriptions to them, of which the expected number of notifications is a parameter.
 
 Messages are flat and small; a subscription is one equality on the symbol and four comparisons that bound price and
-volume, as in Tian et al., "Implementing a scalable XML publish/subscribe system using relational database systems"
-(SIGMOD 2004, section 5.1), where 10,000 messages give from 1,000 to 1,000,000 notifications.
+volume. That simplifies Tian et al., "Implementing a scalable XML publish/subscribe system using relational database
+systems" (SIGMOD 2004, section 5.1), whose comparisons are on four of six numbers.
 """
 
 from __future__ import annotations
