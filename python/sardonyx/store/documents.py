@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -10,6 +9,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from sardonyx.inputs.encoding import as_bytes as as_bytes
 from sardonyx.model import DeadLetter, Document, in_utc
 from sardonyx.store import tables
 from sardonyx.store.db import engines
@@ -18,9 +18,6 @@ LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
 
 _LARGE_BYTES = 8 * 1024 * 1024
-_ENCODING = re.compile(
-    r"""\A(\ufeff?<\?xml\s[^>]*?)\s+encoding\s*=\s*(?!["']utf-8["'])("[^"]*"|'[^']*')""", re.IGNORECASE
-)
 
 # Making a statement takes longer than running it.
 _STORED = sa.select(tables.document.c.document_id).where(
@@ -33,9 +30,6 @@ _INSERT = (
 )
 _ROW = {"sqlite": "(?, ?, ?, ?, ?)", "postgresql": "(%s, %s, %s, %s, %s)"}
 _INSERT_ROWS = 1000
-
-_DECLARATION = 200
-"""Characters in which an XML declaration ends."""
 
 
 def is_storable(name: str) -> bool:
@@ -147,20 +141,6 @@ def write_documents(
                 message = f"the store has another document {name!r} in this stream; this one was not stored"
                 differing.append(DeadLetter("document_differs", message, document_id=name))
     return numbers, repeated, differing
-
-
-def as_bytes(payload: bytes | str | None) -> bytes:
-    """A payload as it is stored.
-
-    >>> as_bytes("<?xml version='1.0' encoding='iso-8859-1'?><a/>")
-    b"<?xml version='1.0'?><a/>"
-    """
-    if isinstance(payload, str):
-        # Text may say how it was encoded once; its bytes are UTF-8 now.
-        if declared := _ENCODING.match(payload, 0, _DECLARATION):
-            payload = declared[1] + payload[declared.end() :]
-        return payload.encode("utf-8", "surrogatepass")
-    return payload or b""
 
 
 def write_letters(connection: sa.Connection, letters: Sequence[tuple[int | None, DeadLetter]]) -> None:
