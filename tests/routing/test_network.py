@@ -32,7 +32,8 @@ class Compared:
     def __init__(self, pick: Pick, transformations: int = 0) -> None:
         """So many of a hundred subscriptions are transformations in any case."""
         self.pick, self.mixed, self.transformations = pick, Mixed(pick), transformations
-        self.network, self.single = Network(links(pick), SETTINGS, pick.of((None, None, 3))), Broker(SETTINGS)
+        self.network = Network(links(pick), SETTINGS, pick.of((None, None, 3)), aggregate=pick.chance(50))
+        self.single = Broker(SETTINGS)
         self.sites = tuple(self.network.routers)
         self.home: dict[str, str] = {}
         self.documents = 0

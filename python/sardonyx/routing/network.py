@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections import deque
-from collections.abc import Iterable
+from collections import Counter, deque
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -15,6 +15,9 @@ import pyarrow as pa
 from sardonyx.broker import Broker
 from sardonyx.inputs import payloads
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
+from sardonyx.reports import RegisterReport
+from sardonyx.routing.aggregation import Aggregator
+from sardonyx.routing.entries import for_site
 from sardonyx.routing.interests import QUERIES, Change, Interests
 from sardonyx.routing.records import Arrival, Received, Record, arrivals
 from sardonyx.routing.router import Router
@@ -55,18 +58,34 @@ class Network:
     """
 
     def __init__(
-        self, links: Iterable[tuple[str, str]], settings: BrokerSettings | None = None, most_queries: int | None = None
+        self,
+        links: Iterable[tuple[str, str]],
+        settings: BrokerSettings | None = None,
+        most_queries: int | None = None,
+        *,
+        aggregate: bool = False,
     ) -> None:
         """`links` as `Sites` takes them; `settings` are those of every site's broker. Raises `SettingsError`.
 
-        With `most_queries` a site announces at most so many, see `Interests.aggregated`.
+        With `most_queries` a site announces at most so many of its own, see `Interests.aggregated`. With `aggregate` it
+        tells only its neighbours, and only what is not covered, as sites on Kafka do; otherwise all sites hear all.
         """
         self.sites = Sites(links)
-        self.routers = {site: Router(site, self.sites, Broker(settings)) for site in self.sites.neighbours}
+        self.routers = {
+            site: Router(site, self.sites, Broker(settings), Broker(settings) if aggregate else None)
+            for site in self.sites.neighbours
+        }
         """The router of each site."""
+        self.announced_bytes: Counter[tuple[str, str]] = Counter()
+        """With `aggregate`, the bytes of the table entries that each site has read of each neighbour."""
         self._most_queries = most_queries
         self._interests = {site: Interests(site, 0, QUERIES.empty_table()) for site in self.routers}
-        for site in self.routers:
+        self._aggregators = {
+            site: Aggregator(site, self.sites, router.broker.settings.limits)
+            for site, router in self.routers.items()
+            if aggregate
+        }
+        for site in () if aggregate else self.routers:
             self._announce(site, tabular.SCHEMA.empty_table())
 
     def register(self, site: str, subscription: Subscription | str, query: str | None = None, **fields: Any) -> None:
@@ -76,12 +95,25 @@ class Network:
         self._router(site).broker.register(subscription)
         if isinstance(subscription, Subscription):
             self._announce(site, pa.Table.from_pylist([tabular.row_of(subscription)], schema=tabular.SCHEMA))
+            self._propagate([site])
+
+    def register_many(self, subscriptions: Mapping[str, Iterable[Subscription]]) -> dict[str, RegisterReport]:
+        """Register subscriptions by site, as `Broker.register_many` does; returns the report of each site."""
+        reports = {}
+        for site, given in subscriptions.items():
+            broker, own = self._router(site).broker, list(given)
+            reports[site] = broker.register_many(own)
+            held = (broker[name] for name in dict.fromkeys(each.subscription_id for each in own) if name in broker)
+            self._announce(site, pa.Table.from_pylist(list(map(tabular.row_of, held)), schema=tabular.SCHEMA))
+        self._propagate(subscriptions)
+        return reports
 
     def unregister(self, site: str, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove subscriptions of a site; returns the ids that were not there."""
         names = [subscription_ids] if isinstance(subscription_ids, str) else list(subscription_ids)
         missing = self._router(site).broker.unregister(names)
         self._announce(site, tabular.SCHEMA.empty_table(), [name for name in names if name not in missing])
+        self._propagate([site])
         return missing
 
     def publish(self, site: str, *documents: Document | bytes | str) -> Delivery:
@@ -125,9 +157,26 @@ class Network:
         change = Change.of(site, self._interests[site].generation + 1, subscriptions, withdrawn)
         interests = self._interests[site] = self._interests[site].changed(change)
         news = change if self._most_queries is None else interests.aggregated(self._most_queries)
+        if (aggregator := self._aggregators.get(site)) is not None:
+            aggregator.register(news.queries, news.withdrawn if isinstance(news, Change) else aggregator.held(site))
+            return
         for other, router in self.routers.items():
             if other != site:
                 router.learn(news)
+
+    def _propagate(self, sites: Iterable[str]) -> None:
+        """Pass changes of aggregated tables from site to site, until there are none."""
+        waiting = dict.fromkeys(sites if self._aggregators else ())
+        while waiting:
+            del waiting[site := next(iter(waiting))]
+            changed = self._aggregators[site].changes()
+            size = sum(len(key) + len(value or b"") for key, value in changed.items())
+            for other in self.sites.neighbours[site] if changed else ():
+                own = {key: for_site(value, other) for key, value in changed.items()}
+                self.routers[other].table.learn_link(site, own)
+                self._aggregators[other].learn(site, own)
+                self.announced_bytes[other, site] += size
+                waiting[other] = None
 
 
 def _values(records: Iterable[Record], topic: str) -> list[dict[str, Any]]:

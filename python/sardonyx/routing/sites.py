@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections import deque
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 from sardonyx.errors import SettingsError
 
@@ -43,6 +44,25 @@ class Sites:
     def bit(self, site: str) -> int:
         """The bit of a site in a set of sites; all that know the same links use the same."""
         return 1 << self._numbers[site]
+
+    def roots(self, site: str, neighbour: str) -> int:
+        """The set of roots whose documents `site` may send to `neighbour`."""
+        return self._roots.get((site, neighbour), 0)
+
+    @cached_property
+    def _roots(self) -> dict[tuple[str | None, str], int]:
+        found: dict[tuple[str | None, str], int] = {}
+        for root in self.neighbours:
+            bit = self.bit(root)
+            for site, parent in self._make_tree(root).items():
+                found[parent, site] = found.get((parent, site), 0) | bit
+        return found
+
+    @cached_property
+    def fingerprint(self) -> str:
+        """Equal at sites that know the same links."""
+        links = sorted(link for link in self.links if link[0] != link[1])
+        return hashlib.blake2b(repr(links).encode(), digest_size=6).hexdigest()
 
     def _make_tree(self, root: str) -> dict[str, str | None]:
         """For each site the one from which it gets the documents of `root`."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -16,7 +16,9 @@ from sardonyx.broker import Broker
 from sardonyx.errors import GenerationError
 from sardonyx.inputs import payloads
 from sardonyx.model import Document
-from sardonyx.routing.interests import EVERYTHING, Change, Interests, filters_of
+from sardonyx.routing import entries
+from sardonyx.routing.entries import Entries
+from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests, filters_of
 from sardonyx.routing.parts import IN_PARTS, LINK, needed, needs_of
 from sardonyx.routing.sites import Sites
 
@@ -44,6 +46,53 @@ class RoutingTable:
         self.generations: dict[str, int] = {}
         self.needs: dict[str, frozenset[str]] = {}
         """By target, what its transformations need."""
+        self._targets: dict[tuple[str, str], str] = {}
+        """By neighbour and key, the start of an entry's id, unless it is just the link's target."""
+
+    def start_over(self, by_link: bool) -> None:
+        """Forget all queries: each link, or else each site, gets everything until its queries are learned."""
+        former = set(self.wanted.index.ids())
+        if by_link:
+            ids = [f"{LINK}{other}\n{entries.SILENT_KEY}" for other in self.sites.neighbours[self.site]]
+        else:
+            ids = [f"{other}\n" for other in self.sites.neighbours if other != self.site]
+        self.wanted.register_many([(name, EVERYTHING) for name in ids])
+        self.wanted.unregister(former.difference(ids))
+        self.generations, self._targets = {}, {}
+
+    def learn_link(self, neighbour: str, changed: Entries) -> None:
+        """Apply changes of a neighbour's aggregated table, as `entries.for_site` gave them."""
+        link, every_root = LINK + neighbour, self.sites.roots(self.site, neighbour)
+        by_needs: dict[str, list[dict[str, Any]]] = {}
+        former = []
+        for key, value in changed.items():
+            before, start = self._targets.pop((neighbour, key), link), None
+            row, roots = ({}, 0) if value is None else entries.read(value, self.site, neighbour, self.sites)
+            if roots:
+                target = link if roots == every_root else f"{link}{_ROOTS}{roots:x}"
+                start = target + (IN_PARTS if "needs" in row else "")
+                by_needs.setdefault(target, []).append(row | {"subscription_id": f"{start}\n{key}"})
+                if start != link:
+                    self._targets[neighbour, key] = start
+            if start != before:
+                former.append(f"{before}\n{key}")
+        for target, rows in by_needs.items():
+            if in_part := [row for row in rows if "needs" in row]:
+                lines = needs_of(pa.Table.from_pylist(in_part, QUERIES))
+                self.needs[target] = needed([self.needs[target], lines]) if target in self.needs else lines
+        self._replace(former, pa.Table.from_pylist([row for rows in by_needs.values() for row in rows], QUERIES))
+
+    def _replace(self, former: list[str], queries: pa.Table) -> None:
+        # New ones first: while both are there, a link carries too much, and never too little.
+        if queries.num_rows:
+            plain, *sharper = filters_of(queries)
+            report = self.wanted.register_many(plain)
+            # What this site cannot read, because its limits are lower, stands for everything.
+            unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
+            self.wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
+            for table in sharper:
+                self.wanted.register_many(table)
+        self.wanted.unregister(former)
 
     def learn(self, news: Interests | Change) -> bool:
         """See `Router.learn`."""
@@ -62,7 +111,6 @@ class RoutingTable:
         self.needs[news.site] = needed([self.needs.get(news.site, frozenset()), lines])
         ending = pc.if_else(pc.is_null(needs), "\n", f"{IN_PARTS}\n")
         ids = pc.binary_join_element_wise(news.site, ending, queries["subscription_id"], "").combine_chunks()
-        plain, *sharper = filters_of(queries.set_column(0, "subscription_id", ids))
         targets = [f"{news.site}\n", f"{news.site}{IN_PARTS}\n"]
         former = []
         if isinstance(news, Interests) or known is None:
@@ -74,14 +122,7 @@ class RoutingTable:
             changed = {target + name for target in targets for name in queries["subscription_id"].to_pylist()}
             former += [target + name for target in targets for name in news.withdrawn]
             former += sorted(changed - set(ids.to_pylist()))
-        # New ones first: while both are there, a link carries too much, and never too little.
-        report = self.wanted.register_many(plain)
-        # What this site cannot read, because its limits are lower, stands for everything.
-        unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
-        self.wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
-        for table in sharper:
-            self.wanted.register_many(table)
-        self.wanted.unregister(former)
+        self._replace(former, queries.set_column(0, "subscription_id", ids))
         if isinstance(news, Interests):
             self.needs[news.site] = lines
         self.generations[news.site] = news.generation
