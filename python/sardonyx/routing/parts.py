@@ -3,6 +3,7 @@
 A part has all nodes that some of these transformations look at or give out. It says in a header which sites it is for,
 and what it was made for. A site that gets it runs its subscriptions on it as on any document, and drops the answers of
 those that the part was not made for: they had nothing for the document, or were not known where the part was made.
+Each later hop projects the part again, to what both it was made for and the next link needs.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import hashlib
 import json
 from base64 import b64encode
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 import pyarrow as pa
@@ -82,10 +83,19 @@ class Part:
 
     @classmethod
     def read(cls, text: str) -> Part:
-        """Of the header's text."""
-        said = json.loads(text)
-        needs = said["needs"]
-        return cls(frozenset(said["sites"]), frozenset(needs[at : at + _TOKEN] for at in range(0, len(needs), _TOKEN)))
+        """Of the header's text. Raises `ValueError` if that is no such header."""
+        match json.loads(text):
+            case {"sites": list(sites), "needs": str(needs)} if all(isinstance(site, str) for site in sites):
+                return cls(frozenset(sites), _tokens(needs))
+        raise ValueError("it must be a JSON object with sites and needs")
+
+    def header(self) -> str:
+        """The inverse of `read`."""
+        return json.dumps({"sites": sorted(self.sites), "needs": _joined(self.needs)})
+
+    def has(self, line: str) -> bool:
+        """Whether it has all that a line asks for."""
+        return _token(line) in self.needs or (_CONDITION in line and _token(_ALL_ITEMS) in self.needs)
 
     def is_enough(self, subscription_id: str | None, broker: Broker) -> bool:
         """Whether a subscription answers as it would on the whole document. What is no longer there does not."""
@@ -97,22 +107,14 @@ class Part:
             return False
         if subscription.language != "xquery":
             return False
-        needed = _tokens_needed(tuple(tabular.row_of(subscription).values()))
-        if needed is None:
-            return False
-        lines, items = needed
-        return lines <= self.needs and (items <= self.needs or _token(_ALL_ITEMS) in self.needs)
+        lines = _lines_needed(tuple(tabular.row_of(subscription).values()))
+        return lines is not None and all(map(self.has, lines))
 
 
 @lru_cache(maxsize=10_000)
-def _tokens_needed(row: tuple[object, ...]) -> tuple[frozenset[str], frozenset[str]] | None:
-    """The tokens of what a subscription needs, and of its conditions on items."""
+def _lines_needed(row: tuple[object, ...]) -> frozenset[str] | None:
     given = dict(zip(tabular.FIELDS, row, strict=True)) | {"subscription_id": "1"}
-    needs = read_needs(conditions(pa.Table.from_pylist([given], schema=tabular.SCHEMA))["needs"][0].as_py())
-    if needs is None:
-        return None
-    items = frozenset(line for line in needs if _CONDITION in line)
-    return frozenset(map(_token, needs - items)), frozenset(map(_token, items))
+    return read_needs(conditions(pa.Table.from_pylist([given], schema=tabular.SCHEMA))["needs"][0].as_py())
 
 
 @lru_cache(maxsize=100_000)
@@ -121,24 +123,44 @@ def _token(line: str) -> str:
 
 
 @lru_cache(maxsize=100)
-def _projection(needs: tuple[frozenset[str], ...]) -> tuple[_core.Projection, str] | None:
-    """The projection to what several sites need, and the tokens of its lines; None if that is everything."""
+def _tokens(joined: str) -> frozenset[str]:
+    return frozenset(joined[at : at + _TOKEN] for at in range(0, len(joined), _TOKEN))
+
+
+@lru_cache(maxsize=100)
+def _joined(tokens: frozenset[str]) -> str:
+    return "".join(sorted(tokens))
+
+
+@lru_cache(maxsize=100)
+def _projection(needs: tuple[frozenset[str], ...], came: Part | None) -> tuple[_core.Projection, frozenset[str]] | None:
+    """The projection to what several sites need, and the tokens of its lines; None if nothing can be left out."""
     lines = needed(needs)
     if _EVERYTHING in lines:
         return None
-    return _core.Projection(sorted(lines - {_ALL_ITEMS})), "".join(sorted(map(_token, lines)))
+    if came is not None:
+        if _ALL_ITEMS in lines and not came.has(_ALL_ITEMS):
+            return None  # tokens do not tell which of them are the conditions that still hold
+        lines = frozenset(filter(came.has, lines))
+    return _core.Projection(sorted(lines - {_ALL_ITEMS})), frozenset(map(_token, lines))
 
 
-def part_of(payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...]) -> tuple[bytes, str] | None:
-    """The part of a document that these sites need, and its header; None if it has to be whole, or saves little."""
-    made_for = _projection(needs)
+def part_of(
+    payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...], came: Part | None = None
+) -> tuple[bytes, str] | None:
+    """The part of a document that these sites need, and its header; None if it saves little or nothing.
+
+    With `came`, the payload is a part already, and the new one claims nothing that this one does not.
+    """
+    made_for = _projection(needs, came and replace(came, sites=frozenset()))
     if made_for is None:
         return None
     projection, tokens = made_for
-    if len(tokens) >= len(payload) * _WORTH:
+    most = len(payload) * _WORTH if came is None else len(payload) + len(came.header()) - 1
+    if len(tokens) * _TOKEN >= most:
         return None
-    header = json.dumps({"sites": sorted(sites), "needs": tokens})
+    header = Part(frozenset(sites), tokens).header()
     part = projection.project(payload)
-    if part is None or len(part) + len(header) > len(payload) * _WORTH:
+    if part is None or len(part) + len(header) > most:
         return None
     return part, header

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from sardonyx.generations import clean, publish_generation
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import LINK, Part, part_of
-from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, notification, refusal
+from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, dead_letter, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.settings import BrokerSettings
@@ -166,7 +166,7 @@ class Router:
         routes = Routes(self.table.wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
         letters = list(report.dead_letters)
-        unread = {one.document_id for one in letters if one.subscription_id is None and one.kind in _LOCAL}
+        unread = _unread(letters)
         records: list[Record] = []
         links: dict[tuple[object, ...], list[Hop]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
@@ -200,52 +200,74 @@ class Router:
         return records
 
     def _pass_on(self, arrivals: Sequence[Arrival]) -> list[Record]:
-        """The records of documents that came in part: they go on to the sites that they are for, as they are.
+        """The records of documents that came in part: each link takes what is needed behind it.
 
         Joins do not see them. For who has one that is satisfied, the document would have come whole.
         """
-        parts = [Part.read(arrival.parts or "") for arrival in arrivals]
         records: list[Record] = []
-        for arrival, part in zip(arrivals, parts, strict=True):
-            document, root = arrival.document, arrival.root or self.site
+        readable: list[Arrival] = []
+        parts: list[Part] = []
+        for arrival in arrivals:
+            try:
+                parts.append(Part.read(arrival.parts or ""))
+            except ValueError as error:
+                reason = f"its header parts cannot be read: {error}"
+                records.append(dead_letter(arrival.document.document_id, "not_well_formed", reason))
+            else:
+                readable.append(arrival)
+        documents = [arrival.document for arrival in readable]
+        news, letters = self._answers(documents, parts)
+        unread = _unread(letters)
+        for arrival, part, wanted_by in zip(readable, parts, self.table.match(documents), strict=True):
+            name, payload, root = arrival.document.document_id, arrival.document.payload, arrival.root or self.site
             if root not in self.sites.neighbours:
-                records.append(refusal(DeadLetter.of(_unknown_root(document.document_id, root))))
+                letters.append(DeadLetter.of(_unknown_root(name, root)))
                 continue
-            payload, headers = document.payload, self._headers(arrival)
-            assert isinstance(payload, bytes), "it has been matched"
-            onward = set()
-            if LINK + self.site in part.sites:
-                onward = {hop.neighbour for hop in self.table.hops(root, self.table.match([document])[0])}
-            for neighbour, behind in self.sites.behind(self.site, root).items():
-                if neighbour in onward:
-                    addressed = json.dumps(json.loads(arrival.parts or "") | {"sites": [LINK + neighbour]})
-                    onward_headers = list((dict(headers) | {"parts": addressed.encode()}).items())
-                    records.append(Record(f"link.{neighbour}", document.document_id.encode(), payload, onward_headers))
-                elif not behind.isdisjoint(part.sites):
-                    records.append(Record(f"link.{neighbour}", document.document_id.encode(), payload, headers))
-        return records + self._answers([arrival.document for arrival in arrivals], parts)
+            for hop in self._onward(root, part, wanted_by, name in unread):
+                assert isinstance(payload, bytes), "it has been matched"
+                came = replace(part, sites=hop.takers)
+                smaller = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, came)
+                value, header = smaller or (payload, came.header())
+                headers = [*self._headers(arrival), ("parts", header.encode())]
+                records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
+        return [*records, *map(notification, news), *map(refusal, letters)]
 
-    def _answers(self, documents: Sequence[Document], parts: Sequence[Part]) -> list[Record]:
+    def _onward(self, root: str, part: Part, wanted_by: Sequence[str], is_unread: bool) -> Iterator[Hop]:
+        """The links that take a part: those to the sites that it names, and, if it is for this link, who wants it.
+
+        A routing query holds on a part if its transformation has something for the document.
+        """
+        hops = {hop.neighbour: hop for hop in self.table.hops(root, wanted_by)}
+        is_open = LINK + self.site in part.sites
+        for neighbour, behind in self.sites.behind(self.site, root).items():
+            named = frozenset(behind if is_open and is_unread else behind & part.sites)
+            hop = hops.get(neighbour, Hop(neighbour, frozenset(), None))
+            if takers := named | hop.takers if is_open else named:
+                # What a site needs whose queries do not hold here is not known.
+                yield Hop(neighbour, takers, hop.needs if named <= hop.takers else None)
+
+    def _answers(
+        self, documents: Sequence[Document], parts: Sequence[Part]
+    ) -> tuple[list[Notification], list[DeadLetter]]:
         """What subscriptions of this site say of documents that came in part, without those that need more of them."""
         names = [document.document_id for document in documents]
         for _ in range(_MOST_TRIES):
             generation = self.broker.generation
             report = self.broker.match_batch(documents)
-            records: list[Record] = []
+            news: list[Notification] = []
             for document, part, told, results in zip(documents, parts, report.ids(), report.results(), strict=True):
                 name, ids = document.document_id, self.broker.notification_ids
                 ids.observe([(name, document.stream)] if told else ())
-                records += (
-                    notification(Notification(name, taker, ids.make(name, taker, document.stream), results.get(taker)))
+                news += (
+                    Notification(name, taker, ids.make(name, taker, document.stream), results.get(taker))
                     for taker in told
                     if part.is_enough(taker, self.broker)
                 )
-            for row, letter in zip(report.errors["document"].to_pylist(), report.dead_letters(names), strict=True):
-                if parts[row].is_enough(letter.subscription_id, self.broker):
-                    records.append(refusal(letter))
+            failed = zip(report.errors["document"].to_pylist(), report.dead_letters(names), strict=True)
+            letters = [letter for row, letter in failed if parts[row].is_enough(letter.subscription_id, self.broker)]
             if self.broker.generation == generation:
                 break  # else a subscription may have been replaced between its answer and the look at what it needs
-        return records
+        return news, letters
 
     def _headers(self, arrival: Arrival) -> Headers:
         document, root = arrival.document, arrival.root or self.site
@@ -259,10 +281,14 @@ class Router:
             "arrival-time": document.arrival and document.arrival.isoformat(),
             "root-site": tree,
             "source": arrival.source,
-            "parts": arrival.parts,
             "origin-site": None if origin == tree else origin,
         }
         return [(name, text.encode()) for name, text in headers.items() if text]
+
+
+def _unread(letters: Iterable[DeadLetter]) -> set[str | None]:
+    """The ids of the documents that are beyond the limits of this site."""
+    return {one.document_id for one in letters if one.subscription_id is None and one.kind in _LOCAL}
 
 
 def _for_subscribers(headers: Headers) -> Headers:
