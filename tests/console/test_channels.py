@@ -82,8 +82,11 @@ def test_from_a_cap_feed_to_a_mail(phone, mailbox, tmp_path):  # noqa: F811
 
     asyncio.run(run())
     facts = CAP.facts(CAP.sample("storm.xml"))
-    assert mailbox.subjects()[1:] == ["Test from Sardonyx", "Severe thunderstorms over Lake Morven until 17:00"]
-    assert facts.summary[0] in mailbox.mails[2].text
+    assert mailbox.subjects()[1:] == [
+        "Test from Sardonyx",
+        "Expired: Severe thunderstorms over Lake Morven until 17:00",
+    ]
+    assert facts.paragraphs[0] in mailbox.mails[2].text
     assert facts.link in mailbox.mails[2].text
     assert phone.errors() == []
 
@@ -94,7 +97,7 @@ def test_the_channels_of_the_guide_are_valid(repository, monkeypatch):
     page = (repository / "docs" / "guides" / "channels.md").read_text()
     channels = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])["channels"]
     made = {name: Channel(name, ChannelSettings(**each)).takes_recipient for name, each in channels.items()}
-    assert made == {"mail": True, "push": True, "desk": False}
+    assert made == {"mail": True, "relay": True, "push": True, "desk": False}
 
 
 def test_forms_change_headers_and_the_kind_of_an_endpoint(mailbox, tmp_path):  # noqa: F811

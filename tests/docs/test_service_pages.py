@@ -1,9 +1,10 @@
 """The examples of the pages about the service are true."""
 
 import re
+from datetime import UTC, datetime
 from pathlib import Path
 
-from sardonyx import Broker
+from sardonyx import Broker, Document
 from sardonyx.profiles import Profile
 from sardonyx.service import ServiceSettings
 
@@ -47,3 +48,17 @@ def test_queries_of_the_alerts_page_match_the_samples(repository: Path) -> None:
         broker = Broker()
         broker.register("query", query, namespaces=cap.namespaces)
         assert any(broker.match(cap.sample(name)) for name in cap.samples())
+
+
+def test_the_condition_of_the_alerts_page_leaves_out_only_expired_alerts(repository: Path) -> None:
+    (query,) = re.findall(r"`(//cap:info\[not.*?)`", (repository / "docs" / "guides" / "public-alerts.md").read_text())
+    broker = Broker()
+    broker.register("valid", query, language="xpath3", namespaces=Profile.load("cap").namespaces)
+
+    def matches(expires: str | None) -> bool:
+        info = "" if expires is None else f"<expires>{expires}</expires>"
+        alert = f"<alert xmlns='urn:oasis:names:tc:emergency:cap:1.1'><info>{info}</info></alert>"
+        return bool(broker.match(Document("a", alert, arrival=datetime(2026, 5, 4, 12, tzinfo=UTC))))
+
+    assert not any(map(matches, ["2012-08-30T12:00:00-06:00", "2026-05-04T13:59:00+02:00"]))
+    assert all(map(matches, ["2026-05-04T06:01:00-06:00", None, "", "soon"]))

@@ -23,6 +23,7 @@ from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import format_of
 from sardonyx.inputs.payloads import single
 from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, in_utc
+from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
 from sardonyx.subscriptions.tabular import Defaults
@@ -60,6 +61,7 @@ class Places(Settings, frozen=True):
     link: XPaths = Field((), description="Where more is to be read; the first that is there counts.")
     summary: XPaths = Field((), description="What it says in short; everything that is there counts.")
     end: XPaths = Field((), description="Until when it is valid; the first that is there counts.")
+    language: XPaths = Field((), description="The language of its summary; the first that is there counts.")
     area: XPaths = Field(
         (),
         description="The area that it speaks of, as numbers: two are a point, three a circle with its radius in km, "
@@ -116,6 +118,10 @@ class Facts:
     """Whether it cancels them."""
     status: str | None = None
     """Whether it is real, a test or the like, in the format's words."""
+    paragraphs: tuple[str, ...] = ()
+    """The texts of `summary` with their line breaks, and without HTML."""
+    language: str | None = None
+    """Their language."""
 
 
 class Profile(Settings, frozen=True):
@@ -140,6 +146,7 @@ class Profile(Settings, frozen=True):
     filter_namespaces: dict[str, str | tuple[str, ...]] = Field(
         {}, description="Overrides of `namespaces` for XPath, which constructs no elements."
     )
+    default_language: str | None = Field(None, description="The language of documents that state none.")
     folder: str = Field(description="Where it was read from.")
 
     @classmethod
@@ -197,12 +204,12 @@ class Profile(Settings, frozen=True):
     def facts(self, payload: bytes | str, *, brief: bool = False) -> Facts:
         """What a document says of itself. Raises `DocumentError` for one that cannot be read.
 
-        `brief` is faster, and may leave out title, link, summary and end.
+        `brief` is faster, and may leave out title, link, summary, paragraphs, language and end.
         """
         reader = self._brief_reader if brief else self._facts_reader
         texts: dict[str, list[str]] = {}
         first: dict[str, str] = {}
-        types = []
+        types, paragraphs = [], []
         for name, step, value in reader.index.first_nodes(single(payload)[0]):
             place = name.partition(" ")[0]
             if place == "root":
@@ -210,6 +217,8 @@ class Profile(Settings, frozen=True):
             elif text := " ".join(value.split()):
                 texts.setdefault(place, []).append(text)
                 first.setdefault(place, text)
+                if place == "summary":
+                    paragraphs.append(laid_out(value))
         sender, is_cancellation = first.get("sender"), "cancellation" in texts
         references = tuple(_references(" ".join(texts["references"]), sender)) if "references" in texts else ()
         if not brief and "title" not in first and (is_cancellation or references):
@@ -228,6 +237,8 @@ class Profile(Settings, frozen=True):
             references=references,
             is_cancellation=is_cancellation,
             status=first.get("status"),
+            paragraphs=tuple(filter(None, paragraphs)),
+            language=first.get("language", self.default_language),
         )
 
     def documents(
@@ -325,7 +336,7 @@ class Profile(Settings, frozen=True):
 
     @cached_property
     def _brief_reader(self) -> Broker:
-        unread = (*_AREA_PLACES, "link", "summary", "end", *(() if self.feed else ("title",)))
+        unread = (*_AREA_PLACES, "link", "summary", "language", "end", *(() if self.feed else ("title",)))
         return self._reader([place for place in Places.model_fields if place not in unread], 1)
 
     @cached_property

@@ -68,7 +68,7 @@ def test_a_mail_is_readable_and_a_document_adds_no_header(opened, settings, mail
     assert second.keys() == fourth.keys() == first.keys()
     assert fourth.text.startswith("note: a\n.\nQUIT")
     assert (second.recipients, second.get_content_type()) == (["ana@example.org"], "text/plain")
-    assert second.text.startswith(" ".join(HOSTILE.split()))
+    assert second.text.startswith(HOSTILE.replace("\r", "").replace("<b>*now*</b>", "*now*"))
     assert max(map(len, second.raw.splitlines())) <= 998
     assert third["Subject"].replace("\u200b", "") == "=?utf-8?b?QQ==?="
 

@@ -24,7 +24,9 @@ document:
     - /atom:feed/atom:entry/atom:link[contains(@type, 'xml') and not(contains(@type, 'html') or contains(@type, 'atom'))]/@href
     - /atom:feed/atom:entry/atom:link[not(@rel) or @rel = 'alternate']/@href
     - /atom:feed/atom:entry/atom:link/@href
-  area: [//georss:polygon, //georss:box, //georss:point]
+  # Indexes of alerts repeat some fields of CAP in each entry.
+  end: //atom:entry/cap:expires
+  area: [//georss:polygon, //georss:box, //georss:point, //atom:entry/cap:polygon, //atom:entry/cap:circle]
 
 feed:
   root: /atom:feed

@@ -12,6 +12,7 @@ document:
   title: [/cap:alert/cap:info/cap:headline, /cap:alert/cap:info/cap:event, /cap:alert/cap:note]
   link: /cap:alert/cap:info/cap:web
   summary: [/cap:alert/cap:info/cap:description, /cap:alert/cap:info/cap:instruction, /cap:alert/cap:info/cap:area/cap:areaDesc]
+  language: /cap:alert/cap:info/cap:language
   end: /cap:alert/cap:info/cap:expires
   area: [/cap:alert/cap:info/cap:area/cap:polygon, /cap:alert/cap:info/cap:area/cap:circle]
   area_block: /cap:alert/cap:info/cap:area
@@ -22,6 +23,8 @@ document:
   references: /cap:alert[normalize-space(cap:msgType) = 'Update' or normalize-space(cap:msgType) = 'Cancel']/cap:references
   cancellation: /cap:alert/cap:msgType[normalize-space() = 'Cancel']
   status: /cap:alert/cap:status
+
+default_language: en-US
 
 # Content other than alerts becomes a document too, so that it is reported rather than lost.
 envelopes:

@@ -40,7 +40,14 @@ document:
     - //rss:item/rss:link
     - "//rss:item/rss:guid[not(@isPermaLink = 'false')]"
     - //rss:item/rss:enclosure/@url
-  area: [//georss:polygon, //georss:box, //georss:point]
+  # Indexes of alerts repeat some fields of CAP in each item.
+  end: //rss:item/cap:expires
+  area:
+    - //georss:polygon
+    - //georss:box
+    - //georss:point
+    - //rss:item/cap:polygon | //atom:entry/cap:polygon
+    - //rss:item/cap:circle | //atom:entry/cap:circle
 
 feed:
   root: /rss:rss | /rdf:RDF[rss:channel] | /rss:Channel[@rdf:about]

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from datetime import datetime
 
 from shapely.errors import GEOSException
 
@@ -12,19 +14,21 @@ from sardonyx.inputs.feeds import entry_content
 from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
+from sardonyx.profiles.prose import with_bullets
 from sardonyx.service.account import Account
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.records import StoredNotification
 
-__all__ = ["facts_of", "summary"]
+__all__ = ["facts_of", "summary", "written"]
 
 _UNKNOWN = Facts(None, None, None, None)
 _TITLE_CHARACTERS = 120
 """Of its text, for an entry without a title."""
 _PARTS = 10
 """Parts of one document that are shown."""
+_LANGUAGE_CHARACTERS = 35
 
 
 def facts_of(account: Account, notification: StoredNotification) -> Facts:
@@ -42,7 +46,10 @@ def facts_of(account: Account, notification: StoredNotification) -> Facts:
         # RSS and Atom mix in one stream.
         if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
             title = entry.title or " ".join((entry.text or "")[:_TITLE_CHARACTERS].split())
-            return Facts(None, None, title, entry.link, (entry.text,) if entry.text else ())
+            own = Profile.of_feed(payload)
+            end = None if own is None else own.facts(payload).end
+            paragraphs = (with_bullets(entry.text),) if entry.text else ()
+            return Facts(None, None, title, entry.link, end=end, paragraphs=paragraphs)
         return _UNKNOWN if profile is None else _labelled(_of_parts(account, notification, profile, payload))
     except (DocumentError, GEOSException):
         return _UNKNOWN
@@ -62,13 +69,33 @@ def _of_parts(account: Account, notification: StoredNotification, profile: Profi
         document = Document("", text, notification.stream, arrival=notification.notified_at)
         shown = relevant_parts(subscription, None if known.area is None else read_area(known.area), document, parts)
     before, after = text[: every[0][0]], text[every[-1][1] :]
-    first, *others = (profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS])
-    lines = [*first.summary, *(line for each in others for line in (each.title or "", *each.summary))]
+    found = [profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS]]
+    lines = _by_language(found)
     if len(shown) > _PARTS:
         lines.append(f"And {len(shown) - _PARTS:,} more.")
-    lines = [line for line in dict.fromkeys(lines) if line and line != first.title]
-    ends = [each.end for each in (first, *others)]
-    return replace(first, summary=tuple(lines), end=None if None in ends else max(filter(None, ends)))
+    ends = [each.end for each in found]
+    return replace(
+        found[0],
+        paragraphs=tuple(lines),
+        link=next((each.link for each in found if each.link), None),
+        end=None if None in ends else max(filter(None, ends)),
+    )
+
+
+def _by_language(parts: Sequence[Facts]) -> list[str]:
+    """Titles and paragraphs, each once and without the first title; with a heading for each of several languages."""
+    seen = {parts[0].title}
+    sections: dict[str, list[str]] = {}
+    for part in parts:
+        language = (part.language or "?")[:_LANGUAGE_CHARACTERS]
+        language = next((each for each in sections if each.lower() == language.lower()), language)
+        for line in (part.title, *part.paragraphs):
+            if line and line not in seen:
+                seen.add(line)
+                sections.setdefault(language, []).append(line)
+    if len(sections) < 2:
+        return next(iter(sections.values()), [])
+    return [line for language, lines in sections.items() for line in ("", f"[{language}]", *lines)][1:]
 
 
 def _labelled(facts: Facts) -> Facts:
@@ -83,5 +110,10 @@ def _labelled(facts: Facts) -> Facts:
 
 def summary(facts: Facts) -> str:
     """The text of a document, and until when it is valid."""
-    end = [] if facts.end is None else [f"Until {facts.end:%-d %B %Y, %H:%M} UTC"]
-    return "\n".join((*facts.summary, *end))
+    end = [] if facts.end is None else [f"Until {written(facts.end)}"]
+    return "\n".join((*facts.paragraphs, *end))
+
+
+def written(moment: datetime) -> str:
+    """A time in UTC, for people."""
+    return f"{moment:%-d %B %Y, %H:%M} UTC"

@@ -1,0 +1,36 @@
+"""The free text of a document, laid out as its sender meant it."""
+
+from __future__ import annotations
+
+import re
+
+from sardonyx.inputs.feeds.html_text import HTML_ELEMENTS, plain_text
+
+__all__ = ["laid_out", "with_bullets"]
+
+_HTML = re.compile(rf"<(?:br\s*/?|p|/(?:{'|'.join(sorted(HTML_ELEMENTS))}))>", re.IGNORECASE)
+_ANCHOR = re.compile(r"""<a\s[^<>]{0,200}?href=["'](https?://[^\s"'<>]++)["'][^<>]*+>([^<>]*+)</a>""", re.IGNORECASE)
+_BULLET = re.compile(r" (?=\* [A-Z][A-Z /]{1,40}\.\.\.)")
+
+
+def laid_out(text: str) -> str:
+    """Plain text that keeps its line breaks, without indentation. Some senders write HTML into fields for text.
+
+    >>> laid_out("Fire<br />Cox Street"), laid_out("  Wind <b 30\\n\\n\\n  * Stay in.")
+    ('Fire\\nCox Street', 'Wind <b 30\\n\\n* Stay in.')
+    """
+    if _HTML.search(text):
+        linked = _ANCHOR.sub(lambda link: link[1] if link[2] == link[1] else f"{link[2]} ({link[1]})", text)
+        # Line breaks count here too, except inside a tag.
+        text = plain_text(re.sub(r"(<[A-Za-z][^<>]*+>)|\n", lambda found: found[1] or "<br>", linked))
+    lines = "\n".join(" ".join(line.split()) for line in text.splitlines())
+    return with_bullets(re.sub(r"\n{3,}", "\n\n", lines).strip())
+
+
+def with_bullets(text: str) -> str:
+    """A line for each item of a weather bulletin whose sender joined them.
+
+    >>> with_bullets("Gale. * WINDS...2 * 20 knots. * TIMING...Tonight.")
+    'Gale.\\n* WINDS...2 * 20 knots.\\n* TIMING...Tonight.'
+    """
+    return _BULLET.sub("\n", text)
