@@ -121,6 +121,21 @@ def test_the_answer_follows_the_query_while_it_is_typed(signed_in: Browser, serv
     assert signed_in.errors() == []
 
 
+def test_examples_and_format_follow_the_stream(signed_in: Browser, service: Process) -> None:
+    publish(service, "plain", "note", "<note>Plain words</note>")
+    signed_in.open(service.url + "/try?stream=alerts")
+    stream, format_ = signed_in.find("#stream"), signed_in.find("#format")
+    assert not format_.is_displayed()
+    stream.send_keys(Keys.DOWN)
+    signed_in.wait_for("georss", "#query-help")
+    assert signed_in.texts(".examples a") == [each.title for each in Profile.load("rss").examples]
+    assert "stream=news" in signed_in.find(".examples a").get_attribute("href")
+    stream.send_keys(Keys.END)
+    signed_in.wait_for("Plain words", ".source")
+    assert (format_.is_displayed(), signed_in.find(".examples").is_displayed()) == (True, False)
+    assert signed_in.errors() == []
+
+
 def test_subscriptions_are_found_while_somebody_types(signed_in: Browser, service: Process) -> None:
     signed_in.open(service.url + "/subscriptions")
     signed_in.find("#q").send_keys("traff")

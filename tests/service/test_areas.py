@@ -214,8 +214,11 @@ def test_a_swapped_area_is_told_when_a_subscription_is_registered_and_explained(
     everywhere = ALERT.format("").replace("<info>", "<info><severity>Severe</severity>")
     documents = [Document("storm", CAP.sample("storm.xml"), "alerts"), Document("any", everywhere, "alerts")]
     asyncio.run(service.publish_many(documents))
-    said = service.register(severe, Delivery(area=point(47.6, 9.3))).warnings
-    assert said == ("1 document would match, but none of them is about this area. Are latitude and longitude swapped?",)
+    (warning,) = service.register(severe, Delivery(area=point(47.6, 9.3))).warnings
+    assert warning == (
+        "The area does not filter 1 document without coordinates or a known geocode: these count as everywhere. "
+        "1 document with a place would match, but none of them is about this area. Are latitude and longitude swapped?"
+    )
     assert [service.explain("me", number).matched for number in (1, 2)] == [False, True]
     assert service.explain("me", 1).parts[-1].reason == "the document is about another area"
     assert service.register(severe, Delivery(area=point(9.3, 47.6))).warnings == ()

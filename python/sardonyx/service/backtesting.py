@@ -154,7 +154,7 @@ class _Places:
         self._there = None if other is None else read_area(other)
         self._references = references
         self._is_here = self._is_swapped = False
-        self._elsewhere = 0
+        self._elsewhere = self._nowhere = 0
 
     def note(self, document: Document, names: Sequence[str]) -> Sequence[str]:
         """Look at a document, for `backtest`, which counts it whatever it says."""
@@ -167,6 +167,8 @@ class _Places:
             self._is_here = place.intersects(self._here)
             self._is_swapped = self._is_swapped or (self._there is not None and place.intersects(self._there))
             self._elsewhere += 1
+        elif profile is not None and (profile.document.area or profile.document.geocode):
+            self._nowhere += 1
         return names
 
     def is_enough(self) -> bool:
@@ -174,18 +176,31 @@ class _Places:
         return self._is_here
 
     def hint(self) -> str | None:
-        """What may be wrong with the area, if documents name places, but none in it."""
-        if self._is_here or not self._elsewhere:
+        """What may be wrong with the area, if no document names a place in it."""
+        if self._is_here:
             return None
-        number = "1 document" if self._elsewhere == 1 else f"{self._elsewhere:,} documents"
-        found = f"{number} would match, but none of them is about this area."
-        return f"{found} Are latitude and longitude swapped?" if self._is_swapped else found
+        found = []
+        if self._nowhere:
+            found.append(
+                f"The area does not filter {_documents(self._nowhere)} without coordinates or a known geocode: "
+                "these count as everywhere."
+            )
+        if self._elsewhere:
+            others = " with a place" if self._nowhere else ""
+            found.append(f"{_documents(self._elsewhere)}{others} would match, but none of them is about this area.")
+        if self._is_swapped:
+            found.append("Are latitude and longitude swapped?")
+        return " ".join(found) or None
+
+
+def _documents(number: int) -> str:
+    return "1 document" if number == 1 else f"{number:,} documents"
 
 
 def misplaced(
     queries: Queries, limits: RequestLimits, draft: Subscription, area: str, references: References
 ) -> str | None:
-    """What may be wrong with an area, if documents that a draft matches name places, but none of them in the area."""
+    """What may be wrong with an area, if none of the documents that a draft matches names a place in it."""
     places = _Places(area, references)
     backtest(queries, limits, draft, _TRIED_FOR_WARNING, places.note, places.is_enough)
     return places.hint()

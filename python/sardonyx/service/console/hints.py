@@ -10,7 +10,13 @@ from sardonyx.service.account import Account
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 
-__all__ = ["why_none"]
+__all__ = ["ignored_area", "why_none"]
+
+
+def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
+    """The warning of registration, if a draft has an area and its stream cannot have any."""
+    found = account.service.intake.stream_warning(draft.stream, area is not None, is_checked=True)
+    return [] if found is None else [f"Note: {found}"]
 
 
 def why_none(account: Account, draft: Subscription, area: str | None, backtest: Backtest) -> str | None:

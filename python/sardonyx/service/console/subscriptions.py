@@ -14,7 +14,7 @@ from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.drawing import drawn
-from sardonyx.service.console.hints import why_none
+from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
@@ -108,7 +108,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             told=[(each, documents.get(each.document or 0)) for each in told],
             backtest=backtest,
             hint=hint,
-            cautions=cautions(holder, subscription_id),
+            cautions=[*cautions(holder, subscription_id), *ignored_area(account, known.subscription, known.area)],
             drawing=drawn([("subscription", area)]),
             feed=feed,
             error=error,

@@ -37,7 +37,7 @@ from sardonyx.service.backtesting import broker_of, cautions
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
-from sardonyx.service.console.hints import why_none
+from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.source_text import Line, Mark, as_text, lines
 from sardonyx.service.console.summary import streams
@@ -173,6 +173,12 @@ class Trial:
         if not fields.document and offered:
             fields.document = str(offered[0].number)
         profile = self._profile(fields)
+        if fields.document.startswith(_SAMPLE) and (
+            profile is None or fields.document.removeprefix(_SAMPLE) not in profile.samples()
+        ):
+            # It is a sample of the stream or format that was chosen before.
+            fields.document = str(offered[0].number) if offered else ""
+            profile = self._profile(fields)
         if not fields.document and profile is not None and profile.samples():
             fields.document = _SAMPLE + profile.samples()[0]
         with self._account.metered():
@@ -305,10 +311,12 @@ class Trial:
         try:
             draft = self._draft(fields)
             area = as_geojson(fields.area) if fields.area.strip() else None
+            if ignored := ignored_area(self._account, draft, area):
+                area = None
             if draft.query:
                 answer.backtest = self._account.backtest(draft, area=area, payloads=False)
                 alone = broker_of(self._account, self._account.complete(draft))
-                answer.cautions = cautions(alone, draft.subscription_id)
+                answer.cautions = [*cautions(alone, draft.subscription_id), *ignored]
                 answer.hint = why_none(self._account, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error
@@ -349,6 +357,8 @@ class Trial:
             own.update({draft.subscription_id: area})
             told = areas.select(document, profile, [draft.subscription_id], own, lambda _: draft, lambda: about)
             answer.is_elsewhere = not told
+            if about.shape is None and not about.remarks:
+                answer.remarks = ("this document names no area, and counts as everywhere",)
             answer.drawing = drawn([("document", about.shape), ("subscription", read_area(area))])
 
 
