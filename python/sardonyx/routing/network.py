@@ -21,6 +21,7 @@ from sardonyx.routing.entries import for_site
 from sardonyx.routing.interests import QUERIES, Change, Interests
 from sardonyx.routing.records import Arrival, Received, Record, arrivals
 from sardonyx.routing.router import Router
+from sardonyx.routing.sharded_router import ShardedRouter
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions import tabular
@@ -64,11 +65,13 @@ class Network:
         most_queries: int | None = None,
         *,
         aggregate: bool = False,
+        shards: int | None = None,
     ) -> None:
         """`links` as `Sites` takes them; `settings` are those of every site's broker. Raises `SettingsError`.
 
         With `most_queries` a site announces at most so many of its own, see `Interests.aggregated`. With `aggregate` it
         tells only its neighbours, and only what is not covered, as sites on Kafka do; otherwise all sites hear all.
+        With `shards` each site without joins partitions its subscriptions, and a document visits only some shards.
         """
         self.sites = Sites(links)
         self.routers = {
@@ -78,6 +81,7 @@ class Network:
         """The router of each site."""
         self.announced_bytes: Counter[tuple[str, str]] = Counter()
         """With `aggregate`, the bytes of the table entries that each site has read of each neighbour."""
+        self._sharded = {site: ShardedRouter(router, shards) for site, router in self.routers.items() if shards}
         self._most_queries = most_queries
         self._interests = {site: Interests(site, 0, QUERIES.empty_table()) for site in self.routers}
         self._aggregators = {
@@ -128,7 +132,7 @@ class Network:
         forwarded: list[tuple[str, str, str]] = []
         while waiting:
             here, arrived = waiting.popleft()
-            records = self.routers[here].route(arrived)
+            records = (self._sharded.get(here) or self.routers[here]).route(arrived)
             for neighbour in self.sites.neighbours[here]:
                 link = [record for record in records if record.topic == f"link.{neighbour}"]
                 if link:

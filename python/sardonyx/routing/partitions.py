@@ -8,10 +8,15 @@ This is PEP, partitioning based on exclusiveness patterns (Diao, Rizvi and Frank
 
 from __future__ import annotations
 
+import hashlib
+import heapq
+import json
+import math
 import re
 import zlib
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from typing import Any
 
@@ -20,8 +25,12 @@ import pyarrow.compute as pc
 
 from sardonyx import _core
 from sardonyx.inputs import payloads
+from sardonyx.settings import Limits
 
-__all__ = ["ExclusivePath", "Partitions"]
+__all__ = ["ExclusivePath", "Partitions", "compared_paths"]
+
+_BUCKETS = 16
+"""Hash buckets for each partition in `Partitions.balanced`; a value that would fill two of them is placed by itself."""
 
 _NUMBER = re.compile(r"[ \t\r\n]*(-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+))[ \t\r\n]*")
 
@@ -59,6 +68,10 @@ class Partitions:
     """The first so many hold subscriptions that compare no exclusive path; every document visits them."""
     paths: tuple[ExclusivePath, ...]
     """The exclusive paths, the one that most subscriptions ask for first."""
+    buckets: tuple[int, ...] = ()
+    """The partition of each hash bucket, for all paths. If empty, each path has its own range of partitions."""
+    frequent: Mapping[int, tuple[int, ...]] = field(default_factory=dict, hash=False)
+    """By the hash of a path and a frequent value, the partitions that share its subscriptions."""
 
     @classmethod
     def of(cls, subscriptions: pa.Table, count: int, most_paths: int = 10) -> Partitions:
@@ -86,43 +99,113 @@ class Partitions:
             first += share
         return cls(first, shares[0], tuple(paths))
 
+    @classmethod
+    def balanced(cls, subscriptions: pa.Table, count: int, most_paths: int = 32) -> Partitions:
+        """Partitions of about equal size, each with buckets of every path, as in the paper; a sample is enough.
+
+        Paths count by how finely they divide the subscriptions, and a frequent value may get several partitions.
+        Raises `ValueError` for less than two partitions.
+
+        >>> queries = [f"/order[@kind = 'sale'][customer = {number}]" for number in range(1000)]
+        >>> orders = pa.table({"subscription_id": list(map(str, range(1000))), "query": queries})
+        >>> [one.path for one in Partitions.balanced(orders, 8).paths]
+        ['/order/customer']
+        """
+        if count < 2:
+            raise ValueError(f"count is {count}; there must be at least 2 partitions")
+        total, compared = subscriptions.num_rows, _comparisons(subscriptions)
+        if not total:
+            return cls(count, count, ())
+        paths = tuple(ExclusivePath(path, 0, count) for path in _dividing(compared, total / count, most_paths))
+        sizes = Counter(_hash(one, name) for one, name in _values(compared, paths).values())
+        rest = total - sizes.total()
+        loads = [(0.0, number) for number in range(count)]
+
+        def spread(size: float) -> tuple[int, ...]:
+            emptiest = [heapq.heappop(loads) for _ in range(min(count, max(1, math.ceil(size * count / total))))]
+            for load, number in emptiest:
+                heapq.heappush(loads, (load + size / len(emptiest), number))
+            return tuple(number for _, number in emptiest)
+
+        rest_partitions = len(spread(rest))
+        least = max(2, 2 * total / (count * _BUCKETS))
+        frequent = {value: spread(size) for value, size in sorted(sizes.items(), key=_largest_first) if size >= least}
+        rare = sum(size for size in sizes.values() if size < least)
+        # Values that nobody asks for yet go to all partitions, and not just to the emptiest.
+        buckets = [spread(rare / (count * _BUCKETS))[0] if rare else at % count for at in range(count * _BUCKETS)]
+        return cls(count, rest_partitions, paths, tuple(buckets), frequent)
+
+    def to_json(self) -> str:
+        """As text for `from_json`; equal partitions give equal text."""
+        return json.dumps(asdict(self), sort_keys=True, separators=(",", ":"))
+
+    @classmethod
+    def from_json(cls, text: str | bytes) -> Partitions:
+        """What `to_json` wrote. Raises `ValueError` for anything else."""
+        try:
+            said = json.loads(text)
+            paths = tuple(ExclusivePath(**one) for one in said["paths"])
+            frequent = {int(value): tuple(numbers) for value, numbers in said["frequent"].items()}
+            return cls(said["count"], said["rest"], paths, tuple(said["buckets"]), frequent)
+        except (KeyError, TypeError, AttributeError) as error:
+            raise ValueError(f"not the JSON of Partitions: {error!r}") from error
+
     def place(self, subscriptions: pa.Table) -> pa.Array:
         """The partition of each subscription (int32), also of one that came later."""
         names = subscriptions.column_names
         ids = subscriptions["subscription_id" if "subscription_id" in names else "id"].to_pylist()
-        placed = [zlib.crc32(name.encode()) % self.rest for name in ids]
-        compared = _comparisons(subscriptions)
-        # The first path that a subscription compares counts, so later ones are written first.
-        for one in reversed(self.paths):
-            own = compared.filter(pc.equal(compared["path"], one.path))
-            for row, text, number in zip(*(own[name].to_pylist() for name in ("row", "text", "number")), strict=True):
-                placed[row] = _bucket(one, text, number)
-        return pa.array(placed, pa.int32())
+        choices = zip(ids, self.choices(subscriptions), strict=True)
+        return pa.array([among[zlib.crc32(name.encode()) % len(among)] for name, among in choices], pa.int32())
+
+    def choices(self, subscriptions: pa.Table) -> list[Sequence[int]]:
+        """For each subscription the partitions of which its id selects one; a document for it visits them all."""
+        found: list[Sequence[int]] = [range(self.rest)] * subscriptions.num_rows
+        if self.paths:
+            for row, (one, name) in _values(_comparisons(subscriptions), self.paths).items():
+                found[row] = self._holding(one, name)
+        return found
 
     def visited(self, documents: Any) -> list[set[int]]:
         """The partitions that may have something for each document, given as `Broker.match_batch` takes them.
 
         For one that is not well-formed there are none.
         """
-        found: list[set[int]] = []
+        return [set() if found is None else found.union(range(self.rest)) for found in self.by_values(documents)]
+
+    def by_values(self, documents: Any, limits: Limits | None = None) -> list[set[int] | None]:
+        """As `visited`, without those of the `rest`; None for a document that cannot be read within `limits`."""
+        paths = [one.path for one in self.paths]
+        path_set = self._path_set if limits is None else _core.PathSet(paths, limits.for_core())
+        found: list[set[int] | None] = []
         for part in payloads.many(documents).parts:
-            here = [set(range(self.rest)) for _ in range(len(part.payloads))]
-            nodes, errors = (pa.record_batch(one) for one in self._path_set.shred(part.payloads, _LONGEST))
+            here: list[set[int]] = [set() for _ in range(len(part.payloads))]
+            nodes, errors = (pa.record_batch(one) for one in path_set.shred(part.payloads, _LONGEST))
             columns = (nodes["document"], nodes["tag_path"].indices, nodes["text"], nodes["number"])
-            selecting = self._selecting(nodes["tag_path"].dictionary.to_pylist())
+            selecting = self._selecting(path_set, nodes["tag_path"].dictionary.to_pylist())
             for document, tag_path, text, number in zip(*(column.to_pylist() for column in columns), strict=True):
-                here[document].update(_bucket(one, text, number) for one in selecting.get(tag_path, ()))
-            for document in errors["document"].to_pylist():
-                here[document] = set()
-            found += here
+                if len(here[document]) == self.count:
+                    continue
+                # A node equals constants by its text, and others by its number.
+                for name in {_name(text, None), _name(text, number)} - {None}:
+                    for one in selecting.get(tag_path, ()):
+                        here[document].update(self._holding(one, name))
+            unread = set(errors["document"].to_pylist())
+            found += (None if document in unread else numbers for document, numbers in enumerate(here))
         return found
+
+    def _holding(self, one: ExclusivePath, name: str | None) -> Sequence[int]:
+        """The partitions of those who compare a path with a value."""
+        if not self.buckets:
+            return (one.first + zlib.crc32(str(name).encode()) % one.count,)
+        value = _hash(one, name)
+        return self.frequent.get(value) or (self.buckets[value % len(self.buckets)],)
 
     @cached_property
     def _path_set(self) -> _core.PathSet:
         return _core.PathSet([one.path for one in self.paths])
 
-    def _selecting(self, tag_paths: list[str]) -> dict[int, list[ExclusivePath]]:
-        selected = pa.record_batch(self._path_set.selecting(tag_paths))
+    def _selecting(self, path_set: _core.PathSet, tag_paths: list[str]) -> dict[int, list[ExclusivePath]]:
+        selected = pa.record_batch(path_set.selecting(tag_paths))
         found: dict[int, list[ExclusivePath]] = {}
         for tag_path, path in zip(selected["tag_path"].to_pylist(), selected["path"].to_pylist(), strict=True):
             found.setdefault(tag_path, []).append(self.paths[path])
@@ -146,7 +229,48 @@ def _comparisons(subscriptions: pa.Table) -> pa.Table:
     equal = leaves.filter(pc.equal(leaves["operator"], "=")).select(["conjunction", "path", "text", "number"])
     joined = equal.join(alone, "conjunction", "conjunction_min", "inner")
     short = pc.less(pc.fill_null(pc.binary_length(joined["text"]), 0), _LONGEST)
-    return joined.filter(short).select(["row", "path", "text", "number"]).sort_by("row")
+    # A join has no order, and every process must choose the same of two constants.
+    columns = ["row", "path", "text", "number"]
+    return joined.filter(short).select(columns).sort_by([(name, "ascending") for name in columns])
+
+
+def compared_paths(subscriptions: pa.Table) -> set[frozenset[str]]:
+    """The distinct sets of paths that one subscription compares with constants.
+
+    A subscription belongs to the `rest` of some `Partitions` if its set has none of their paths.
+    """
+    lists = _comparisons(subscriptions).group_by("row", use_threads=False).aggregate([("path", "list")])["path_list"]
+    found = {frozenset(text.split("\0")) for text in pc.binary_join(lists, "\0").unique().to_pylist()}
+    return found | {frozenset()} if len(lists) < subscriptions.num_rows else found
+
+
+def _values(compared: pa.Table, paths: Sequence[ExclusivePath]) -> dict[int, tuple[ExclusivePath, str | None]]:
+    """By row, the first of `paths` that a subscription compares, and the value."""
+    found = {}
+    for one in reversed(paths):
+        own = compared.filter(pc.equal(compared["path"], one.path))
+        for row, text, number in zip(*(own[name].to_pylist() for name in ("row", "text", "number")), strict=True):
+            found[row] = (one, _name(text, number))
+    return found
+
+
+def _dividing(compared: pa.Table, fair_size: float, most_paths: int) -> list[str]:
+    """A greedy cover of the subscriptions with paths. No value counts for more than a partition's `fair_size`."""
+    chosen: list[str] = []
+    while compared.num_rows and len(chosen) < most_paths:
+        values = compared.group_by(["path", "text", "number"]).aggregate([("row", "count_distinct")])
+        scores: Counter[str] = Counter()
+        for path, size in zip(values["path"].to_pylist(), values["row_count_distinct"].to_pylist(), strict=True):
+            # A path with `//` is likely to have several values in a document, and each costs a visit.
+            scores[path] += min(size, math.ceil(fair_size)) * (1 if "//" in re.sub(r"\{.*?\}", "", path) else 2)
+        chosen.append(min(scores.items(), key=_largest_first)[0])
+        rows = compared.filter(pc.equal(compared["path"], chosen[-1]))["row"]
+        compared = compared.filter(pc.invert(pc.is_in(compared["row"], value_set=rows.combine_chunks())))
+    return chosen
+
+
+def _largest_first(counted: tuple[Any, int]) -> tuple[int, Any]:
+    return -counted[1], counted[0]
 
 
 def _shares(sizes: Iterable[int], count: int) -> list[int]:
@@ -161,9 +285,13 @@ def _shares(sizes: Iterable[int], count: int) -> list[int]:
     return shares
 
 
-def _bucket(one: ExclusivePath, text: str | None, number: float | None) -> int:
-    """The partition of a value. Texts that are numbers are taken as such: `'10'` and `10.0` may be equal."""
+def _name(text: str | None, number: float | None) -> str | None:
+    """What stands for a value. Texts that are numbers are taken as such: `'10'` and `10.0` may be equal."""
     if number is None and text is not None and (match := _NUMBER.fullmatch(text)):
         number = float(match[1])
-    name = repr(number + 0.0) if number is not None else f"'{text}"
-    return one.first + zlib.crc32(name.encode()) % one.count
+    return repr(number + 0.0) if number is not None else None if text is None else f"'{text}"
+
+
+def _hash(one: ExclusivePath, name: str | None) -> int:
+    """Not a CRC, whose low bits cluster for similar values."""
+    return int.from_bytes(hashlib.blake2b(f"{one.path} {name}".encode(), digest_size=4).digest())
