@@ -27,6 +27,7 @@ from sardonyx.service.delivery.log import Log
 from sardonyx.service.formats.intake import Intake
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.upgrade import adopt_stored
+from sardonyx.service.kafka.cluster import clusters_of
 from sardonyx.service.notices import Notices
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
@@ -82,6 +83,7 @@ class Service(Account):
         self.settings = settings or ServiceSettings()
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
+        self.clusters = clusters_of(self.settings)
         self.channels = Channels(self.settings, partial(item_of, self.account_of))
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         url, schema = self.settings.store_url, self.settings.schema_name
@@ -90,6 +92,8 @@ class Service(Account):
             url, schema, is_in_data_folder=is_own, notification_ids=self.settings.broker.notification_ids
         )
         self.store = store
+        self.identity = store.identity[:12]
+        """Tells it from other services on one Kafka; a standby has the same."""
         self._claim = None if lock is None else Claim(store, self.settings.data, lock)
         # Recorded once it delivers or publishes: another process may be serving, with another rule.
         self._has_new_rule = start_id_rule(store, records=lock is not None)

@@ -19,6 +19,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.service.channels.settings import ChannelsByName, ChannelSettings
+from sardonyx.service.kafka.settings import ClustersByName, is_topic
 from sardonyx.service.tenants.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.scope import Tenant
@@ -30,7 +31,7 @@ _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the fo
 
 
 class SourceSettings(Settings, frozen=True):
-    """Where the documents of a stream come from: a feed or a folder.
+    """Where the documents of a stream come from: a feed, a folder or a Kafka topic.
 
     >>> SourceSettings(feed="https://example.org/alerts.rss").seconds
     60.0
@@ -38,6 +39,13 @@ class SourceSettings(Settings, frozen=True):
 
     feed: str | None = Field(default=None, repr=False, description="The URL of a feed, a document or an archive.")
     folder: _Folder | None = Field(default=None, description="A folder whose new files are documents.")
+    kafka: str | None = Field(default=None, description="For a Kafka topic: the name of its cluster in `kafka`.")
+    topic: str | None = Field(default=None, description="The topic, whose records are documents.")
+    group: str | None = Field(
+        default=None,
+        min_length=1,
+        description="The consumer group for its offsets. By default `sardonyx-service-ID-STREAM`.",
+    )
     record: str | None = Field(default=None, description="For a folder of dumps: the element that is one document.")
     every_seconds: float | None = Field(
         default=None, ge=1, description="Seconds between two looks at it. By default 60 for a feed, 1 for a folder."
@@ -56,8 +64,15 @@ class SourceSettings(Settings, frozen=True):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        if self.feed is None and self.folder is None:
-            raise PydanticCustomError("source", "It must have either a feed or a folder")
+        if self.kafka is not None:
+            if not is_topic(self.topic or ""):
+                raise SettingsError(f"source {self.name}: it needs a topic of letters, digits, '.', '_', '-'")
+            if self.model_dump(exclude_defaults=True).keys() - {"kafka", "topic", "group"}:
+                raise SettingsError(f"source {self.name}: only topic and group go with kafka")
+        elif self.feed is None and self.folder is None:
+            raise PydanticCustomError("source", "It must have either a feed or a folder, or kafka and a topic")
+        elif self.topic or self.group:
+            raise SettingsError(f"source {self.name}: topic and group need kafka, the name of a cluster")
         # Pydantic's errors would quote the input, with its secrets.
         if self.record is not None and check_record(self.record) and self.folder is None:
             raise SettingsError(f"source {self.name}: it must have a folder, for record")
@@ -73,11 +88,13 @@ class SourceSettings(Settings, frozen=True):
         return self
 
     def __hash__(self) -> int:
-        return hash((self.feed, self.folder))
+        return hash((self.feed, self.folder, self.topic))
 
     @property
     def name(self) -> str:
-        """What it is called in the store, the console and metrics: its path, or its URL without credentials."""
+        """What it is called in the store, the console and metrics: its path, topic, or URL without credentials."""
+        if self.kafka is not None:
+            return f"kafka:{self.kafka}/{self.topic or ''}"
         return public_url(self.feed) if self.feed else str((self.folder or Path()).absolute())
 
     @property
@@ -211,6 +228,11 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
     channels: ChannelsByName = Field(default_factory=dict, description="Mail, chat and push services by name.")
+    kafka: ClustersByName = Field(
+        default_factory=dict,
+        repr=False,
+        description="Kafka clusters by name, each with settings of librdkafka. `${NAME}` is an environment variable.",
+    )
     result_copies_bytes: int | None = Field(
         default=None,
         ge=0,
@@ -224,6 +246,13 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     def _schema_needs_postgresql(self) -> Self:
         if self.schema_name is not None and not self.is_postgresql:
             raise PydanticCustomError("schema", "`schema` needs a PostgreSQL `store`; SQLite has no schemas")
+        return self
+
+    @model_validator(mode="after")
+    def _clusters_exist(self) -> Self:
+        for source in (each for stream in self.streams.values() for each in stream.sources):
+            if source.kafka not in (None, *self.kafka):
+                raise SettingsError(f"source {source.name}: the setting kafka has no cluster {source.kafka!r}")
         return self
 
     @property

@@ -14,6 +14,7 @@ from sardonyx.profiles import Profile
 from sardonyx.service.access.keys import read_key_file
 from sardonyx.service.app import create_app
 from sardonyx.service.channels.channel import Channel
+from sardonyx.service.kafka.cluster import clusters_of
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
@@ -132,6 +133,7 @@ def _open(
     for stream in settings.streams.values():
         if stream.profile is not None:
             Profile.load(stream.profile)
+    clusters_of(settings)
     for name, channel in settings.channels.items():
         Channel(name, channel)
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Sources: feeds and folders whose documents the service publishes by itself."""
+"""Sources: feeds, folders and Kafka topics whose documents the service publishes by itself."""
 
 from __future__ import annotations
 
@@ -28,6 +28,11 @@ async def run(service: Service) -> None:
     names: Counter[tuple[str, str]] = Counter()
     async with aclosing(FeedPool(service.settings)) as pool, asyncio.TaskGroup() as readers:
         for (stream, source), delay in zip(sources, _start_delays([source for _, source in sources]), strict=True):
+            if source.kafka is not None:
+                from sardonyx.service.sources.topics import follow_topic  # needs the extra `kafka`
+
+                readers.create_task(follow_topic(service, stream, source))
+                continue
             # One URL may serve different feeds to different accounts.
             names[stream, source.name] += 1
             count = names[stream, source.name]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from sardonyx.model import Document
@@ -13,7 +13,7 @@ from sardonyx.service.service import Service
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.lookup import Lookup
 
-__all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish"]
+__all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish", "shortened"]
 
 _AT_A_TIME = 100
 
@@ -21,17 +21,18 @@ _AT_A_TIME = 100
 def document_of(payload: bytes | str, facts: Facts | None, name: str, stream: str) -> Document:
     """A document with the id and time that it says; without an id it is called `name`."""
     given = name if facts is None or facts.document_id is None else facts.document_id
-    return _shortened(Document(given, payload, stream, None if facts is None else facts.timestamp))
+    return shortened(Document(given, payload, stream, None if facts is None else facts.timestamp))
 
 
-def _shortened(document: Document) -> Document:
+def shortened(document: Document) -> Document:
+    """A document whose id is hashed if the store has no room for it."""
     is_long = len(document.document_id.encode("utf-8", "replace")) > LONGEST_NAME - 20
     return replace(document, document_id=fingerprint(document.document_id)) if is_long else document
 
 
 def documents_of(service: Service, stream: str, payload: bytes | str, name: str) -> list[Document]:
     """The documents that a payload holds for a stream; `name` is the fallback id. Raises `DocumentError`."""
-    return [_shortened(each) for each in service.intake.documents(stream, payload, name)]
+    return [shortened(each) for each in service.intake.documents(stream, payload, name)]
 
 
 def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> list[Document]:
@@ -40,22 +41,31 @@ def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> li
 
 
 async def publish(
-    service: Service, documents: Sequence[Document], *, since: Sequence[int] = (), has_final_ids: bool = False
+    service: Service,
+    documents: Sequence[Document],
+    *,
+    since: Sequence[int] = (),
+    has_final_ids: bool = False,
+    before: Callable[[Sequence[Document]], None] | None = None,
 ) -> None:
-    """Publish documents of one stream in their order. Those that the store has are left out.
+    """Publish documents in their order. Those that the store has are left out.
 
     If it has another one of the same id, the id gets a hash of the content: publishers use ids again, and an alert that
     was corrected must not be lost. With `has_final_ids` one id is one document, whatever surrounds it.
 
     A file or URL may return to what it said before. For these `since` has for each document the number up to which
-    others were stored when its source said something else: the same content before that is another document. Raises
-    `OSError` if the disk is nearly full.
+    others were stored when its source said something else: the same content before that is another document.
+
+    `before` may block, and gets the new documents just before they are stored. Raises `OSError` if the disk is nearly
+    full.
     """
     ordered = [(documents[at], since[at] if since else 0) for at in causal_order(documents)]
     for start in range(0, len(ordered), _AT_A_TIME):
         some, numbers = zip(*ordered[start : start + _AT_A_TIME], strict=True)
         new = await asyncio.to_thread(_new, service, some, numbers, has_final_ids)
         if new:
+            if before is not None:
+                await asyncio.to_thread(before, new)
             await service.publish_many(new)
 
 
@@ -74,22 +84,25 @@ def _names(name: str, payload: bytes, before: int) -> Iterator[str]:
 
 
 def _new(service: Service, documents: Sequence[Document], since: Sequence[int], has_final_ids: bool) -> list[Document]:
-    found: dict[str, Document] = {}
-    lookup, stream = Lookup(service.store), documents[0].stream
+    found: dict[tuple[str | None, str], Document] = {}
+    lookup = Lookup(service.store)
     documents = disambiguate(documents, service.profile, lookup)
-    namesakes = lookup.by_ids(stream, [each.document_id for each in documents])
+    namesakes = {
+        stream: lookup.by_ids(stream, [each.document_id for each in documents if each.stream == stream])
+        for stream in {each.stream for each in documents}
+    }
     for document, number_before in zip(documents, since, strict=True):
         # An envelope changes while most of its contents stay, and these are not news.
         before = 0 if isinstance(document, Incoming) and document.was_wrapped else number_before
         payload = as_bytes(document.payload)
-        name = document.document_id
+        name, stream = document.document_id, document.stream
         for candidate in _names(name, payload, before):
-            same = found.get(candidate)
-            taken = namesakes if candidate == name else lookup.by_ids(stream, [candidate])
+            same = found.get((stream, candidate))
+            taken = namesakes[stream] if candidate == name else lookup.by_ids(stream, [candidate])
             number, stored = taken.get(candidate, (None, None))
             known = same.payload if same is not None else stored.payload if stored is not None else None
             if known is None:
-                found[candidate] = replace(document, document_id=candidate, payload=payload)
+                found[stream, candidate] = replace(document, document_id=candidate, payload=payload)
                 break
             if has_final_ids or (known == payload and (number is None or number > before)):
                 break

@@ -1,0 +1,1 @@
+"""The service's Kafka clients. Only `settings` and `cluster` can be imported without the extra `kafka`."""

@@ -1,0 +1,166 @@
+"""A Kafka topic as a source of the service."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import sys
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fastapi.testclient import TestClient
+
+from sardonyx import Subscription
+from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.profiles import Profile
+from sardonyx.routing.kafka import clients
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.formats.identity import fingerprint
+from sardonyx.service.kafka import connection, reader
+from tests.routing.service_acls import service_acls
+from tests.service.conftest import client_of, make
+from tests.support.kafka_admin import Administrator, Bystander, until
+from tests.support.servers.kafka import Line
+
+
+@pytest.fixture(autouse=True)
+def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "CHECK_SECONDS", 1.0)
+    monkeypatch.setattr(reader, "CHECK_SECONDS", 0.2)
+
+
+@contextmanager
+def reading(folder: Path, cluster: Any, **source: str) -> Iterator[tuple[Service, TestClient]]:
+    streams = {"shop": {"sources": [{"kafka": "main", **source}]}, "alerts": {"profile": "cap"}}
+    service = make(folder, kafka={"main": cluster}, streams=streams)
+    service.register(Subscription("big", "/order[@total > 100]"))
+    with client_of(service) as client:
+        yield service, client
+
+
+def stored(service: Service) -> list[tuple[str | None, str]]:
+    return [(each.stream, each.document_id) for each in reversed(service.documents(limit=1000))]
+
+
+def error_of(service: Service) -> str:
+    return "".join(each.error or "" for each in service.sources())
+
+
+def test_records_become_documents_or_dead_letters(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin, topic, cap = Administrator(cluster[0]), uuid.uuid4().hex, Profile.load("cap")
+    alert = cap.sample(cap.samples()[0])
+    admin.create(topic)
+    admin.send(topic, [("o1", "<order total='250'/>"), ("o1", "<order total='250'/>"), (None, "<order total='5'/>")])
+    admin.send(topic, [("o1", "<order total='300'/>"), ("torn", "<order"), ("empty", None), ("a\0b", "<order/>")])
+    named = {"document-id": "o2", "stream": "other", "timestamp": "2026-05-01T12:00:00+02:00", "source": "unknown"}
+    admin.send(topic, [("key", "<order total='400'/>")], headers=named)
+    admin.send(topic, [(None, alert)], headers={"stream": "alerts"})
+    admin.send(topic, [("forged", "<notice/>")], headers={"stream": "notices"})
+    admin.send(topic, [("undated", "<order/>")], headers={"timestamp": "noon"})
+    writer = clients.producer(admin.cluster, topic)
+    writer.begin_transaction()
+    writer.produce(topic, "<order total='999'/>", "aborted")
+    writer.flush()
+    writer.abort_transaction()
+    admin.send(topic, [("last", "<order/>")])
+
+    with reading(tmp_path, admin.cluster, topic=topic, group=topic) as (service, client):
+        end = admin.read(topic)[-1].offset() + 1
+        until(lambda: admin.offsets(topic).get((topic, 0), (0,))[0] == end, "the offsets")
+        changed = "o1#" + fingerprint("<order total='300'/>")
+        assert stored(service) == [
+            ("shop", "o1"), ("shop", f"{topic}-0-2"), ("shop", changed), ("other", "o2"),
+            ("alerts", cap.facts(alert).document_id), ("shop", "last"),
+        ]  # fmt: skip
+        assert [each.document_id for each in service.notifications()] == ["o1", changed, "o2"]
+        assert service.documents(stream="other")[0].timestamp == datetime(2026, 5, 1, 10, tzinfo=UTC)
+        assert {(each.document_id, each.kind) for each in service.dead_letters()} == {
+            ("torn", "not_well_formed"), ("empty", "missing_payload"), ("undated", "timestamp"),
+            (f"{topic}-0-6", "invalid_field"), (f"{topic}-0-9", "invalid_field"),
+        }  # fmt: skip
+        until(lambda: service.sources() and service.sources()[0].succeeded_at, "the state")
+        assert f'timestamp_seconds{{source="kafka:main/{topic}"}} 1' in client.get("/metrics").text
+
+
+def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
+    tmp_path: Path, cluster: tuple[str, Line], monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    (servers, line), topic = cluster, uuid.uuid4().hex
+    admin = Administrator(servers)
+    settings = {**line.settings, "sasl.username": admin.new_user()["sasl.username"]}
+    admin.grant(service_acls(settings["sasl.username"], "a source", TOPIC=topic))
+    with ExitStack() as opened:
+        opened.enter_context(line.open())
+        with reading(tmp_path, settings, topic=topic) as (service, _):
+            group = f"sardonyx-service-{service.identity}-shop"
+            until(lambda: f"there is no topic {topic}" in error_of(service), "the missing topic")
+
+            async def full(_documents: object) -> None:
+                await asyncio.sleep(0)
+                raise OSError(errno.ENOSPC, "the disk is full")
+
+            with monkeypatch.context() as patched:
+                patched.setattr(service, "accept", full)
+                admin.create(topic)
+                admin.send(topic, [("o1", "<order/>")])
+                until(lambda: "the disk is full" in error_of(service), "the failure")
+                assert admin.offsets(group)[topic, 0][0] == 0
+            until(lambda: admin.offsets(group)[topic, 0][0] == 1, "the commit")
+
+            opened.close()
+            until(lambda: "Kafka does not respond" in error_of(service), "the outage")
+            admin.send(topic, [("o2", "<order/>")])
+            opened.enter_context(line.open())
+            until(lambda: len(stored(service)) == 2 and not error_of(service), "the recovery")
+
+            admin.recreate(topic, partitions=2)
+            admin.send(topic, [(f"n{number}", "<order/>") for number in range(10)])
+            until(lambda: len(stored(service)) == 12, "all of the new topic")
+    assert "s3cret" not in caplog.text
+
+
+def test_a_group_with_members_is_left_alone(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin = Administrator(cluster[0])
+    member = clients.consumer(admin.cluster, Bystander.GROUP, auto_offset_reset="earliest")
+    member.subscribe([Bystander.TOPIC])
+    try:
+        until(lambda: member.poll(0.1) is not None, "the member")
+        with reading(tmp_path, admin.cluster, topic=Bystander.TOPIC, group=Bystander.GROUP) as (service, _):
+            until(lambda: "another application uses the group billing" in error_of(service), "the refusal")
+            assert not service.dead_letters()
+    finally:
+        member.close()
+
+
+@pytest.mark.parametrize(
+    ("kafka", "source", "said"),
+    [
+        ({}, {"kafka": "main", "topic": "t"}, "no cluster 'main'"),
+        ({"main": "user:s3cret"}, {"kafka": "main", "topic": "t"}, "kafka.main must be a mapping"),
+        (None, {"kafka": "main"}, "needs a topic"),
+        (None, {"kafka": "main", "topic": "^all.*"}, "needs a topic"),
+        (None, {"kafka": "main", "topic": "t", "folder": "in"}, "only topic and group"),
+        (None, {"folder": "in", "topic": "t"}, "need kafka"),
+        ({"main": {"bootstrap.servers": "${SDX_UNSET}"}}, {"kafka": "main", "topic": "t"}, "variable SDX_UNSET"),
+        ({"main": {"bootstrap.servers": "", "sasl.pasword": "s3cret"}}, {"folder": "in"}, "kafka.main: .*sasl.pasword"),
+    ],
+)
+def test_wrong_settings_are_refused_at_the_start(tmp_path: Path, kafka: Any, source: Any, said: str) -> None:
+    kafka = {"main": {"bootstrap.servers": "", "sasl.password": "s3cret"}} if kafka is None else kafka
+    with pytest.raises(SettingsError, match=said) as caught:
+        make(tmp_path, kafka=kafka, streams={"shop": {"sources": [source]}})
+    assert "s3cret" not in str(caught.value)
+    assert not (tmp_path / "data").exists()
+
+
+def test_the_missing_extra_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "confluent_kafka", None)
+    settings = ServiceSettings(data=tmp_path, kafka={"main": {"bootstrap.servers": "", "sasl.password": "s3cret"}})
+    assert "s3cret" not in repr(settings)
+    with pytest.raises(MissingExtraError, match=r"kafka.main needs .*sardonyx\[kafka\]"):
+        Service(settings)
