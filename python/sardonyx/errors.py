@@ -23,6 +23,7 @@
     │   └── UnknownSubscriptionError  there is no subscription of this id
     ├── EvaluationError               an accepted query cannot be evaluated on an accepted document
     │   ├── CostLimitError            evaluating it costs more than `Limits.cost_limit`
+    │   ├── LookupFailedError         a look-up that it uses gave no answer
     │   └── DynamicError              a transformation meets values that it cannot work with
     ├── SubscriptionFileError         a file of subscriptions cannot be read as a whole
     ├── IndexFormatError              a file is not a saved index, or it is cut off or damaged
@@ -64,6 +65,7 @@ __all__ = [
     "JoinStateError",
     "LateDocumentError",
     "LimitError",
+    "LookupFailedError",
     "MissingExtraError",
     "MissingPayloadError",
     "NotWellFormedError",
@@ -291,6 +293,12 @@ class CostLimitError(EvaluationError):
     kinds = ("cost_limit",)
 
 
+class LookupFailedError(EvaluationError):
+    """A look-up gave no answer: its query failed or timed out, or it is not declared for the subscription."""
+
+    kinds = ("lookup_failed",)
+
+
 class DynamicError(EvaluationError):
     """A transformation meets values that it cannot work with; the message starts with the error code of the W3C.
 
@@ -383,7 +391,11 @@ def from_core(kind: str, fields: Mapping[str, Any]) -> SardonyxError:
     """
     known = ("line", "column", "offset", "document_id", "subscription_id")
     details = {name: fields[name] for name in known if name in fields}
-    return KINDS.get(kind, SardonyxError)(str(fields.get("message", kind)), kind=kind, **details)
+    message = str(fields.get("message", kind))
+    if kind == "unknown_function" and message.removeprefix("there is no function ").startswith("sx:lookup()"):
+        only = "only filters have it, in the service and `Store.publish`, where look-ups are declared"
+        return UnsupportedError(f"sx:lookup() reads reference data, which is not available here: {only}", **details)
+    return KINDS.get(kind, SardonyxError)(message, kind=kind, **details)
 
 
 if not TYPE_CHECKING:  # type checkers would accept any name

@@ -8,6 +8,7 @@ from sardonyx.errors import MissingExtraError
 
 try:
     from sardonyx.store.changes import Changes
+    from sardonyx.store.reference_data.settings import LookupSettings
     from sardonyx.store.saved import SavedIndex
     from sardonyx.store.store import Store
     from sardonyx.store.subscriptions import Delivery
@@ -15,4 +16,4 @@ try:
 except ImportError as error:
     raise MissingExtraError(f"the store needs more packages: pip install 'sardonyx[store]' ({error})") from error
 
-__all__ = ["Changes", "Delivery", "SavedIndex", "Store", "match_waiting"]
+__all__ = ["Changes", "Delivery", "LookupSettings", "SavedIndex", "Store", "match_waiting"]

@@ -15,6 +15,7 @@ from sardonyx.model import DeadLetter
 from sardonyx.store import tables
 from sardonyx.store.db import bulk
 from sardonyx.store.db.database import is_in_force, version_of
+from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
 
 ROWS = 100_000
@@ -72,6 +73,16 @@ def read_in_force(connection: sa.Connection, subscription_ids: Sequence[str]) ->
         yield from as_tables(connection, rows.where(known.subscription_id.in_(subscription_ids[start : start + 1000])))
 
 
+def read_with_lookups(connection: sa.Connection, since: int, until: int | None = None) -> Iterator[pa.Table]:
+    """Of `Changes.registered`, the filters that use look-ups; with `until`, none that changed after that version."""
+    known = tables.subscription.c
+    rows = sa.select(*(known[name] for name in CHANGED.names)).where(
+        known.query.contains(FUNCTION), is_in_force(connection), known.version > since if since else sa.true()
+    )
+    for table in as_tables(connection, rows if until is None else rows.where(known.version <= until)):
+        yield table.take(pa.array(rows_with_lookups(table), pa.int64()))
+
+
 def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | None]:
     """All areas; or the area, or None, of each subscription that was registered or removed after a version."""
     known, gone = tables.subscription.c, tables.unregistered.c
@@ -94,6 +105,11 @@ def load(broker: Broker, rows: Iterable[pa.Table], stored_id: Callable[[str], st
     names = [str(letter.subscription_id) for letter in refused]
     if names:
         broker.unregister(names)  # it would keep their former queries
-    for name, letter in zip(names, refused, strict=True):
-        _log.warning("a subscription is not matched: %s", replace(letter, subscription_id=stored_id(name)))
+    with_lookups = [letter for letter in refused if letter.message.startswith(FUNCTION)]
+    for letter in (each for each in refused if not each.message.startswith(FUNCTION)):
+        stored = stored_id(str(letter.subscription_id))
+        _log.warning("a subscription is not matched: %s", replace(letter, subscription_id=stored))
+    if with_lookups:
+        said = "subscriptions with look-ups, which only `Store.publish` and the service match: %d, such as %r"
+        _log.warning(f"this broker leaves out {said}", len(with_lookups), with_lookups[0].subscription_id)
     return refused

@@ -8,12 +8,15 @@ import warnings
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
+import pyarrow as pa
+
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
-from sardonyx.store.changes import load, read_areas, read_changes, read_in_force
+from sardonyx.store.changes import load, read_areas, read_changes, read_in_force, read_with_lookups
 from sardonyx.store.store import Store
+from sardonyx.subscriptions.lookups import rows_with_lookups
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
 
@@ -26,7 +29,8 @@ class SavedIndex:
     `folder` holds one index file for each store. Opening loads it, if it is there, and applies the later changes.
     Remove the file when you restore the store from a backup: a file that is newer than the store is noticed, but not
     once the store has had as many changes again. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for
-    one that has none any more) before the broker matches them. Thread-safe.
+    one that has none any more) before the broker matches them. Subscriptions with look-ups are in `refused`,
+    unless it `skips_lookups` for a caller that matches them. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -46,9 +50,10 @@ class SavedIndex:
         settings: BrokerSettings | None = None,
         *,
         on_areas: Callable[[Mapping[str, str | None]], None] | None = None,
+        skips_lookups: bool = False,
     ) -> None:
         self._on_areas, self._has_areas = on_areas, False
-        self._store = store
+        self._store, self._skips_lookups = store, skips_lookups
         self._folder = local_path(folder, "the index folder")
         self._identity = store.identity
         self._changing = threading.Lock()
@@ -58,6 +63,9 @@ class SavedIndex:
         self._withheld: set[str] = set()
         self.joins_version = 0
         """The last version at which `refresh` changed a join."""
+        if self.version and not skips_lookups:
+            with store.reading() as connection:  # the file does not say what it lacks
+                self.refused += load(self.broker, read_with_lookups(connection, 0, self.version))
         self.refresh()
 
     def _files(self) -> list[tuple[int, Path]]:
@@ -88,12 +96,18 @@ class SavedIndex:
                 self._on_areas(areas)
                 self._has_areas = True
             for table in changes.registered:
-                self.refused += load(self.broker, [table])
+                self.refused += load(self.broker, [self._without_skipped(table)])
                 has_new_joins |= "xscl" in table["language"].unique().to_pylist()
             if has_new_joins or joins != self.broker.index.view().joins:
                 self.joins_version = changes.version
             self.version = changes.version
         return self.version
+
+    def _without_skipped(self, table: pa.Table) -> pa.Table:
+        if not self._skips_lookups or not (rows := set(rows_with_lookups(table))):
+            return table
+        self.broker.unregister(table["subscription_id"].take(list(rows)).to_pylist())  # their former queries
+        return table.filter([row not in rows for row in range(table.num_rows)])
 
     def withhold(self, subscription_ids: Collection[str]) -> None:
         """Stop matching some subscriptions until `release` or `save`, ahead of a change in the store."""
@@ -109,7 +123,7 @@ class SavedIndex:
     def _release(self) -> None:
         if self._withheld:
             with self._store.reading() as connection:
-                load(self.broker, read_in_force(connection, sorted(self._withheld)))
+                load(self.broker, map(self._without_skipped, read_in_force(connection, sorted(self._withheld))))
             self._withheld = set()
 
     def save(self) -> Path:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -12,21 +14,29 @@ import sqlalchemy as sa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
+from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
-from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.notification_ids import NotificationIds
+from sardonyx.model import DeadLetter, Document, Notification, Subscription
+from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import Changes, load, read_changes
 from sardonyx.store.contents import as_notifications
+from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import Database, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, transaction
+from sardonyx.store.reference_data.alone import Alone
+from sardonyx.store.reference_data.following import StoredLookups
+from sardonyx.store.reference_data.lookups import Declared, Lookups
+from sardonyx.store.reference_data.matcher import LookupMatcher
+from sardonyx.store.reference_data.matcher import notifications as notifications_of
 from sardonyx.store.subscriptions import Delivery, Registration, RegistrationPolicy, unregister
 from sardonyx.store.waiting import is_overtaken, notify_overtaken
-from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.subscriptions.tabular import FIELDS, Defaults
 
 __all__ = ["Publisher", "Store"]
 
@@ -49,6 +59,7 @@ class Store(Database):
     search path decides. `precheck` is called with the database's catalog before anything is written, and may raise.
     Raises `SettingsError`, and writes nothing, if an object of the user's has a name that the store needs.
     `notification_ids` is that of `BrokerSettings`, for all notifications that are published or read through it.
+    `lookups` declares what filters may read with `sx:lookup`: by name, a `LookupSettings` or only its query.
 
     >>> from sardonyx import Broker, Document
     >>> with Store() as store:
@@ -61,6 +72,29 @@ class Store(Database):
 
     _caught_up = 0
     """Subscriptions that lost their delay up to this version have got the documents that waited."""
+
+    def __init__(
+        self,
+        url: str | os.PathLike[str] | None = None,
+        *,
+        schema: str | None = None,
+        precheck: Callable[[Catalog], object] | None = None,
+        notification_ids: IdRule | None = None,
+        lookups: Declared | None = None,
+    ) -> None:
+        self.lookups = Lookups()
+        self._with_lookups: StoredLookups | None = None
+        super().__init__(url, schema=schema, precheck=precheck, notification_ids=notification_ids)
+        try:
+            self.lookups = Lookups(lookups, self.engine.url.render_as_string(hide_password=False))
+        except BaseException:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Close all connections, and remove a temporary store."""
+        self.lookups.close()
+        super().close()
 
     def __len__(self) -> int:
         """How many subscriptions there are."""
@@ -96,7 +130,7 @@ class Store(Database):
         ...     len(store), [letter.subscription_id for letter in report.refused]
         (1, ['2'])
         """
-        registration = Registration(self, RegistrationPolicy(judge), delivery, delay)
+        registration = Registration(self, RegistrationPolicy(judge, lookups=self.lookups), delivery, delay)
         return registration.run(subscriptions, defaults, part_rows, on_progress)
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
@@ -142,7 +176,7 @@ class Store(Database):
         A document that the store has already, by stream and id, changes nothing and counts among the `repetitions`; if
         its payload is another one, that is a dead letter of kind `document_differs`. One whose id or stream the store
         cannot hold is a dead letter of kind `invalid_field`. `publisher` should know the subscriptions as they are now:
-        a `Matcher` does, and `SavedIndex.broker` after `refresh`.
+        a `Matcher` does, and `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself.
 
         What joins keep of documents is in the broker and not in the store, and it stays there if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
@@ -162,10 +196,11 @@ class Store(Database):
             notify_overtaken(self, getattr(publisher, "settings", None))
         self._caught_up = version
         matched = []
+        with_lookups = self._lookup_matcher(getattr(publisher, "settings", None), version)
         for run in runs(given):
             new = [document for document in run if key(document) in unseen and refusal(document) is None]
             unseen.difference_update(map(key, new))
-            matched.append((run, _Prematched(new, publisher, self.notification_ids)))
+            matched.append((run, _Prematched(new, publisher, self.notification_ids, with_lookups)))
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
         repetitions = 0
@@ -178,6 +213,31 @@ class Store(Database):
                 repetitions += sum(each.is_duplicate for each in answers)
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
+
+    def _lookup_matcher(self, settings: BrokerSettings | None, version: int) -> StoredLookups:
+        found = self._with_lookups
+        if found is None or settings not in (None, found.broker.settings):
+            found = self._with_lookups = StoredLookups(self, self.lookups, settings)
+        found.refresh(version)
+        return found
+
+    def explain(
+        self, subscription: Subscription | str, document: Document | bytes | str, settings: BrokerSettings | None = None
+    ) -> Explanation:
+        """As `Broker.explain` for one document, of a stored subscription or a draft; it shows looked-up values.
+
+        Raises `UnknownSubscriptionError`, `DocumentError`, and `SubscriptionError` for an invalid draft.
+        """
+        if isinstance(subscription, str):
+            known = tables.subscription.c
+            asked = sa.select(*(known[name] for name in FIELDS)).where(known.subscription_id == subscription)
+            with self.reading() as connection:
+                row = connection.execute(asked).mappings().first()
+            if row is None:
+                raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription)
+            subscription = Subscription(**{**row, "namespaces": json.loads(row["namespaces"] or "null")})
+        given = document if isinstance(document, Document) else Document("document", document)
+        return Alone(subscription, settings, self.lookups).explain(given)
 
     def notifications(self, after: int = 0, limit: int = 1000) -> list[tuple[int, Notification]]:
         """The notifications behind number `after`, at most `limit`, each with its number; they ascend."""
@@ -199,9 +259,13 @@ class Store(Database):
 class _Prematched:
     """The matches of documents that were new before the transaction."""
 
-    def __init__(self, documents: Sequence[Document], publisher: Publisher, ids: NotificationIds) -> None:
+    def __init__(
+        self, documents: Sequence[Document], publisher: Publisher, ids: NotificationIds, with_lookups: LookupMatcher
+    ) -> None:
         self._names = {document.document_id for document in documents}
         self.matches = Matches.of(publisher.publish_many(documents))
+        if with_lookups:
+            self._add([*documents, *self.matches.derived], with_lookups, getattr(publisher, "notification_ids", ids))
         if ids.rule is not None:
             streams = {each.document_id: each.stream for each in (*documents, *self.matches.derived)}
 
@@ -210,6 +274,16 @@ class _Prematched:
                 return replace(each, notification_id=ids.of_stored(each.notification_id, *about))
 
             self.matches.notifications = list(map(by_rule, self.matches.notifications))
+
+    def _add(self, documents: Sequence[Document], matcher: LookupMatcher, ids: NotificationIds) -> None:
+        """Add the notifications of filters with look-ups, in the order that `PublishReport` has."""
+        found, places = matcher(documents), {each.document_id: at for at, each in enumerate(documents)}
+        own = [each for document in documents for each in notifications_of(found, document, ids)]
+        self.matches.extend(Matches(notifications=own, letters=found.letters))
+        self.matches.notifications = sorted(
+            self.matches.notifications,
+            key=lambda each: (len(places), "") if each.documents else (places[each.document_id], each.subscription_id),
+        )
 
     def narrow(self, new: Sequence[Document]) -> Matches:
         """Drop the documents that another process has stored since."""

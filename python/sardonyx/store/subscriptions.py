@@ -30,6 +30,8 @@ from sardonyx.store.db import bulk
 from sardonyx.store.db.database import Database, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.prefixes import prefix_of
+from sardonyx.store.reference_data import admission
+from sardonyx.store.reference_data.lookups import Lookups
 from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, prefix_in, tenant_of
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import tabular
@@ -90,6 +92,8 @@ class RegistrationPolicy:
     """The stream of rows that name none."""
     admit: Callable[[Holdings, pa.Table], Iterable[tuple[int, SardonyxError]]] | None = None
     """The rows that their tenant may not register, given with their stored ids and effective options."""
+    lookups: Lookups = field(default_factory=Lookups)
+    """What filters may read with `sx:lookup`."""
 
 
 class Registration:
@@ -171,7 +175,9 @@ class Registration:
         batch = tabular.from_table(given.table, None, given.locate)
         table = self._complete(batch.table, given.table)
         ids, index = table["subscription_id"], self._policy.judge()
-        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, table))
+        checked, wrong_lookups = admission.stand_ins(table, self._policy.lookups, self._owners)
+        errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, checked))
+        errors |= wrong_lookups
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
         for row, error in errors.items():
@@ -186,6 +192,10 @@ class Registration:
         rows = pa.array(sorted(last.values()), pa.int64())
         columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]
         return pa.table(columns, schema=_STAGED).combine_chunks()
+
+    def _owners(self, ids: Sequence[str]) -> Mapping[str, str]:
+        tenant = self._policy.scope.tenant
+        return Holdings(self._database).owners(ids) if tenant is None else dict.fromkeys(ids, tenant.tenant_id)
 
     def _complete(self, fields: pa.Table, given: pa.Table) -> pa.Table:
         """The rows with their language, their stream's prefixes and their own options."""
@@ -265,6 +275,9 @@ class Registration:
                 table = table.set_column(table.column_names.index(name), name, filled)
         return self._policy.admit(Holdings(connection), table)
 
+    def _unfit_for_lookups(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
+        return admission.refusals(table, self._options, Holdings(connection))
+
     def _unknown_endpoints(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         if missing := _missing_endpoints(connection, table["endpoint"].unique().to_pylist()):
             for row, name in enumerate(table["endpoint"].to_pylist()):
@@ -274,13 +287,14 @@ class Registration:
     def _write(self, parts: Iterable[pa.RecordBatch]) -> int:
         """Write staged rows in one transaction; returns the new version."""
         with _change(self._database) as (connection, incoming, version):
-            checks = (self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted)
+            references = (self._unknown_endpoints, _delayed_joins, self._cycles, self._not_admitted)
+            checks = (*(references if self._policy.checks_references else ()), self._unfit_for_lookups)
             shown = self._policy.scope.shown
             if self._policy.checks_references and _missing_endpoints(connection, [self._options["endpoint"]]):
                 raise InvalidFieldError(f"there is no endpoint {shown(self._options['endpoint'])!r}")
             for part in parts:
                 table, cleared = self._with_kept(connection, self._qualified(pa.Table.from_batches([part])))
-                for check in checks if self._policy.checks_references else ():
+                for check in checks:
                     if errors := dict(check(connection, table)):
                         for row, error in errors.items():
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)

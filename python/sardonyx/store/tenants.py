@@ -15,7 +15,7 @@ from sardonyx.model import Subscription
 from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
-from sardonyx.store.scope import NOTICES, Scope, Tenant
+from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
 
 __all__ = ["Holdings", "Isolated", "delete", "delete_history", "save"]
 
@@ -46,6 +46,12 @@ class Holdings:
             Tenant(name, tuple(json.loads(streams)), tuple(json.loads(published)), json.loads(quotas), changed_at)
             for name, streams, published, quotas, changed_at in rows
         ]
+
+    def owners(self, stored_ids: Collection[str]) -> dict[str, str]:
+        """The tenant of each id that has one."""
+        names = set(filter(None, map(tenant_of, stored_ids)))
+        known = {each.tenant_id for each in self.tenants(names)} if names else set()
+        return {each: name for each in stored_ids if (name := tenant_of(each) or "") in known}
 
     def subscriptions(self, prefix: str) -> int:
         """How many subscriptions a tenant has."""

@@ -1,0 +1,1 @@
+"""Reference data: look-ups over the operator's tables, and the matching of filters that call `sx:lookup`."""

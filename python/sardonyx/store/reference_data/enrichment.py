@@ -1,0 +1,103 @@
+"""A private copy of a document with looked-up values: the enriched message of Tian et al., section 3.1."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from xml.sax.saxutils import quoteattr
+
+from sardonyx import _core
+from sardonyx.model import Document
+from sardonyx.settings import Limits
+from sardonyx.store.reference_data.queries import Values
+from sardonyx.subscriptions.lookups import Use, label
+
+__all__ = ["Enrichment"]
+
+_KEY_CHARACTERS = 1000
+"""A longer key has no value."""
+_ADDED_CHARACTERS = 16 * 2**20
+"""What one use may add to a document."""
+_NAME = re.compile(r"<?([^ \t\r\n=/>]+)")
+
+
+class Enrichment:
+    """Finds the keys of a document, and then adds their values. Raises `DocumentError` and `CostLimitError`.
+
+    Every node with the local name of a use counts as a key; the filter's own path then selects among their values.
+    """
+
+    def __init__(self, document: Document, uses: Collection[Use], limits: Limits) -> None:
+        payload = document.payload or b""
+        self._document = document
+        self._text = payload if isinstance(payload, str) else _core.decode(payload)
+        self._nodes: dict[Use, list[tuple[str, int, str]]] = {use: [] for use in uses}
+        """Each key, where its values go, and what their names start with."""
+        self._added: list[tuple[int, str]] = []
+        self.failed: dict[Use, str] = {}
+        """The uses that are not served, with the reason."""
+        parsed = _core.Document.parse(self._text, limits.for_core())
+        for is_attribute in {use.is_attribute for use in uses}:
+            by_name: dict[str, list[Use]] = {}
+            for use in (each for each in uses if each.is_attribute == is_attribute):
+                by_name.setdefault(use.local_name, []).append(use)
+            is_named = f"contains(' {' '.join(by_name)} ', concat(' ', local-name(), ' '))"
+            path = f"//{'@' * is_attribute}*[{is_named}][string-length() <= {_KEY_CHARACTERS}]"
+            nodes = parsed.evaluate(path, cost_limit=limits.cost_limit)
+            assert isinstance(nodes, list)
+            for node in nodes:
+                self._note(node, by_name, is_attribute)
+
+    def _note(self, node: _core.MatchedNode, uses: Mapping[str, list[Use]], is_attribute: bool) -> None:
+        written = None if node["start"] is None else _NAME.match(self._text, node["start"])
+        if written is None:
+            step = node["path"].rpartition("/")[2].partition("[")[0]
+            for use in uses[re.split("[@:}]", step)[-1]]:
+                self.failed[use] = f"the key {node['path']} comes from an entity or the DTD"
+            return
+        at, stem = (node["end"] or 0, f"{written[1]}.") if is_attribute else (written.end(), "")
+        for use in uses[written[1].rpartition(":")[2]]:
+            self._nodes[use].append((node["value"], at, stem))
+
+    def all_keys(self) -> Iterator[tuple[str, str]]:
+        """Look-up and key, in document order for each use."""
+        return ((use.lookup, key) for use, nodes in self._nodes.items() for key, _, _ in nodes)
+
+    def uses_with_keys(self) -> Iterator[Use]:
+        """The others have no value, whatever their look-up says."""
+        return (use for use, nodes in self._nodes.items() if nodes)
+
+    def add(self, values: Mapping[str, Values]) -> Document:
+        """The enriched document, given values by look-up; the uses that cannot be served are in `failed`."""
+        for use, nodes in self._nodes.items():
+            added, size = [], 0
+            for key, at, stem in nodes if use.lookup in values else ():
+                if (texts := values[use.lookup].get(key, ())) is None:
+                    self.failed[use] = f"the value for {key!r} is not a text, number, boolean or time that XML can hold"
+                    break
+                name = stem + label(use.lookup)
+                added.append((at, "".join(f" {name}{n}={quoteattr(text)}" for n, text in enumerate(texts))))
+                if (size := size + len(added[-1][1])) > _ADDED_CHARACTERS:
+                    self.failed[use] = f"its values for this document have more than {_ADDED_CHARACTERS:,} characters"
+                    break
+            else:
+                self._added += added
+        self._added.sort()
+        pieces, start = [], 0
+        for at, text in self._added:
+            pieces += (self._text[start:at], text)
+            start = at
+        return replace(self._document, payload="".join(pieces) + self._text[start:])
+
+    def original_offset(self, offset: int) -> int:
+        """An offset in the enriched document as one in the original, in the unit of `MatchedNode.start`."""
+        for at, text in self._added:
+            if offset <= at:
+                break
+            offset = max(at, offset - len(text))
+        payload = self._document.payload
+        if isinstance(payload, bytes) and payload.removeprefix(codecs.BOM_UTF8) == (encoded := self._text.encode()):
+            return len(payload) - len(encoded) + len(self._text[:offset].encode())
+        return offset

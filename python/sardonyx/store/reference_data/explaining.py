@@ -1,0 +1,72 @@
+"""The explanation of a filter with look-ups, in the subscriber's terms rather than those of the enriched document."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from sardonyx.explanation import Explanation, Part
+from sardonyx.model import MatchedNode
+from sardonyx.store.reference_data.enrichment import Enrichment
+from sardonyx.store.reference_data.queries import Values
+from sardonyx.subscriptions.lookups import FUNCTION, MARK, label
+
+__all__ = ["as_written"]
+
+_SHOWN = 10
+_LABEL = rf"{MARK}[0-9a-f]+\."
+_HIDING = re.compile(rf'\[not\(contains\(name\(\.?\), "{MARK}"\)\)\]')
+_STEP = re.compile(
+    r"(?:(?<![^\s(\[])(?P<path>/*(?:[\w:.-]+/+)+))?"
+    rf'@(?P<prefix>[^\s@*]*)\*\[starts-with\((?:local-)?name\(\.?\), "(?:(?P<name>[^"]+)\.)?(?P<label>{_LABEL})"\)\]'
+)
+_ADDED_NODE = re.compile(rf"(?:/@|\.){_LABEL}\d+$")
+_ADDED_PREDICATE = re.compile(rf'\[?(?:not\()?(?:starts-with|contains)\([-a-z]+\(\.?\), "[^"]*{MARK}[^"]*"\)+\]?')
+
+
+def as_written(said: Explanation, query: str, enrichment: Enrichment, values: Mapping[str, Values]) -> Explanation:
+    """The core's explanation of the translated filter, with the calls restored and a last part for each look-up."""
+    names = {label(name): name for name in values}
+
+    def call(step: re.Match[str]) -> str:
+        path = step["path"] or ""
+        key = f"{path}@{step['prefix']}{step['name']}" if step["name"] else path.removesuffix("/") or "."
+        return f'{FUNCTION}("{names[step["label"]]}", {key})'
+
+    def restored(text: str) -> str:
+        return _STEP.sub(call, _HIDING.sub("", text))
+
+    def original(node: MatchedNode) -> MatchedNode:
+        if MARK in node.path:
+            return MatchedNode(_ADDED_NODE.sub("", node.path), node.line, node.value)
+        start, end = (None if at is None else enrichment.original_offset(at) for at in (node.start, node.end))
+        return replace(node, start=start, end=end)
+
+    parts = []
+    for part in _written(said.parts):
+        reason = "selects nothing" if MARK in restored(part.reason) else restored(part.reason)
+        parts.append(replace(part, text=restored(part.text), reason=reason, nodes=tuple(map(original, part.nodes))))
+    for name in sorted(values):
+        keys = dict.fromkeys(key for lookup, key in enrichment.all_keys() if lookup == name)
+        parts.append(Part(f"look-up {name}", 0, None, _found(keys, values[name])))
+    found_by = tuple(each for each in map(restored, said.found_by) if MARK not in each)
+    hints = tuple(each for each in said.hints if MARK not in each)
+    return replace(said, query=query, parts=tuple(parts), found_by=found_by, hints=hints)
+
+
+def _written(parts: Sequence[Part]) -> Iterator[Part]:
+    """Without the predicates that the translation added, and the wildcard steps that they belong to."""
+    for part, following in zip(parts, (*parts[1:], None), strict=True):
+        is_step = following is not None and following.depth > part.depth and part.text.endswith("*")
+        if not _ADDED_PREDICATE.fullmatch(following.text if following and is_step else part.text):
+            yield part
+
+
+def _found(keys: Collection[str], values: Values) -> str:
+    said = [
+        f"{key!r} gives {', '.join(map(repr, (values.get(key) or ())[:_SHOWN])) or 'no value'}"
+        for key in list(keys)[:_SHOWN]
+    ]
+    more = f"; and {len(keys) - _SHOWN:,} more keys" if len(keys) > _SHOWN else ""
+    return "; ".join(said) + more or "the document has no key"
