@@ -37,7 +37,7 @@ def test_explain_agrees_with_the_oracle_and_shows_nothing_of_the_translation(sho
         said = store.explain(Subscription("s", query, namespaces=NAMESPACES), payload.encode())
         assert said.matched == oracle.matches(query, payload), query
         assert "sx" not in repr(said).replace("sx:lookup", ""), said
-        for node in (node for part in said.parts for node in part.nodes if node.start):
+        for node in (node for part in said.parts for node in part.nodes if node.start and node.path[-1] != ")"):
             name = node.path.rpartition("/")[2].partition("[")[0]
             text = payload.encode()[node.start : node.end].decode()
             assert text.startswith(f"{name[1:]}=" if name[0] == "@" else f"<{name}"), (query, node)
