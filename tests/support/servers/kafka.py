@@ -123,28 +123,51 @@ def running_far(folder: Path) -> Iterator[tuple[str, Line]]:
     properties = folder / "kafka.properties"
     accounts = " ".join(f'user_{name}="s3cret"' for name in ACCOUNTS)
     properties.write_text(PROPERTIES.format(folder=folder, accounts=accounts, **ports))
-    options = [
-        "-Xmx512m",
-        "-XX:+UseSerialGC",
-        "-XX:TieredStopAtLevel=1",
-        "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-    ]
-    java = ["java", *options, "-cp", f"{_jars()}/*"]
-    # It must not begin with a hyphen, or it would be taken for an option.
-    cluster = base64.urlsafe_b64encode(b"\0" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
-    made = [*java, "kafka.tools.StorageTool", "format", "--standalone", "-t", cluster, "-c", str(properties)]
-    subprocess.run(made, check=True, stdout=subprocess.DEVNULL)
-    with open(folder / "kafka.log", "wb") as log:
-        server = subprocess.Popen([*java, "kafka.Kafka", str(properties)], stdout=log, stderr=log)
+    server = Node(properties, ports["port"], heap_mb=512)
+    server.format(cluster_id(), "--standalone")
+    server.start()
     try:
-        deadline = time.monotonic() + 120
-        while True:
-            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", ports["port"]), 1):
-                break
-            assert server.poll() is None, (folder / "kafka.log").read_text()
-            assert time.monotonic() < deadline, "Kafka did not start in two minutes"
-            time.sleep(0.1)
+        server.wait()
         yield f"127.0.0.1:{ports['port']}", Line(ports["line"], ports["far"])
     finally:
-        server.kill()  # its data is not used again, and flushing thousands of partitions is slow
-        server.wait(30)
+        server.kill()
+
+
+def cluster_id() -> str:
+    """A new one. It must not begin with a hyphen, or it would be taken for an option."""
+    return base64.urlsafe_b64encode(b"\0" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
+
+
+class Node:
+    """One Kafka process, which logs to `kafka.log` beside its properties."""
+
+    def __init__(self, properties: Path, port: int, heap_mb: int) -> None:
+        self.port, self._properties, self._log = port, str(properties), properties.with_name("kafka.log")
+        options = ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+        self._java = ["java", f"-Xmx{heap_mb}m", *options, "-cp", f"{_jars()}/*"]
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def format(self, cluster: str, *options: str) -> None:
+        made = [*self._java, "kafka.tools.StorageTool", "format", *options, "-t", cluster, "-c", self._properties]
+        subprocess.run(made, check=True, stdout=subprocess.DEVNULL)
+
+    def start(self) -> None:
+        with open(self._log, "ab") as log:
+            self._process = subprocess.Popen([*self._java, "kafka.Kafka", self._properties], stdout=log, stderr=log)
+
+    def wait(self, patience_s: float = 120) -> None:
+        """Until it listens."""
+        assert self._process is not None
+        deadline = time.monotonic() + patience_s
+        while True:
+            with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port), 1):
+                return
+            assert self._process.poll() is None, self._log.read_text()
+            assert time.monotonic() < deadline, f"Kafka did not start in {patience_s} s"
+            time.sleep(0.1)
+
+    def kill(self) -> None:
+        """SIGKILL, also at the end of a test: flushing thousands of partitions is slow."""
+        if self._process is not None:
+            self._process.kill()
+            self._process.wait(30)
