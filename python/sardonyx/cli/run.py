@@ -88,6 +88,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @old_flag("--sink-kind", "--sink-format", ("parquet", "jsonl", "console"))
 @_options("sink")
 @click.option(
+    "--prefilter",
+    is_flag=True,
+    help="Filter for the service: follow its store, and write the documents that it may need to the Kafka sink.",
+)
+@click.option(
     "--checkpoint",
     metavar="PATH",
     help="Folder of the stream's progress. Without one the pipeline runs once over what is there.",
@@ -185,9 +190,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
     for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
-    if given.get("allow_state_loss"):
-        settings["allow_state_loss"] = True
-    return settings
+    return settings | {name: True for name in ("allow_state_loss", "prefilter") if given.get(name)}
 
 
 def read_yaml(path: Path) -> dict[str, Any]:
@@ -241,11 +244,14 @@ def described(batch: BatchReport) -> str:
 def counted(counts: Mapping[str, int]) -> str:
     """Counts of documents as words; what is rare is named only where it happened."""
     of_joins, unjoined = counts.get("joined", 0), counts.get("join_dead_letters", 0)
-    parts = [
-        common.counted(counts.get("documents", 0), "document"),
+    found = [
         f"{counts.get('matched_documents', 0):,} matched",
         common.counted(counts.get("notifications", 0) + of_joins, "notification")
         + (f" ({of_joins:,} of joins)" if of_joins else ""),
+    ]
+    parts = [
+        common.counted(counts.get("documents", 0), "document"),
+        *([f"{counts['handed_over']:,} handed over"] if "handed_over" in counts else found),
         common.counted(counts.get("dead_letters", 0) + unjoined, "dead letter")
         + (f" ({unjoined:,} of joins)" if unjoined else ""),
     ]

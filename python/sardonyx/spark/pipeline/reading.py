@@ -89,7 +89,7 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
     else:
         documents = _select(found, **columns)
-    if source.profile is not None:
+    if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
     return _in_session_zone(documents) if source.timestamp else documents
 

@@ -15,13 +15,14 @@ import warnings
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pyspark.errors import StreamingQueryException
 from pyspark.sql import Column, DataFrame, Observation, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx import compat
+from sardonyx.errors import SettingsError
 from sardonyx.inputs.entities import Entities
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
@@ -33,10 +34,14 @@ from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.spark.pipeline.writing import open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
+from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
 from sardonyx.spark.subscriptions import FileSource, open_source
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage import Folder
+
+if TYPE_CHECKING:
+    from sardonyx.spark.pipeline.prefilter.stage import Prefilter
 
 __all__ = ["BatchReport", "result_rows", "run_pipeline"]
 
@@ -48,6 +53,9 @@ OBSERVATION_WAIT_S = 2.0
 
 START_ATTEMPTS = 3
 """Spark plans a stateful operator in a new Python process, which it gives ten seconds to start."""
+
+_PREFILTER = "sardonyx-prefilter.json"
+"""Marks a checkpoint whose pinned generations are a prefilter's."""
 
 _LOG = logging.getLogger("sardonyx")
 
@@ -61,7 +69,8 @@ class BatchReport:
     generation: int
     """The generation of the subscriptions."""
     counts: dict[str, int]
-    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters`."""
+    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters`.
+    With `prefilter`: `documents`, `handed_over` and `dead_letters`."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
@@ -111,10 +120,17 @@ def run_documents(
     documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
 ) -> None:
     """Run a pipeline over documents with the columns of `source_documents`."""
-    if settings.checkpoint is None:
-        _run_once(documents, settings, on_batch, hooks)
+    prefilter = None
+    if settings.prefilter:
+        from sardonyx.spark.pipeline.prefilter.stage import Prefilter  # needs the extra `store`
+
+        prefilter = Prefilter(settings)
+    if settings.checkpoint is not None:
+        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks, prefilter)
+    elif prefilter is not None:
+        _prefilter_once(documents, settings, on_batch, prefilter)
     else:
-        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks)
+        _run_once(documents, settings, on_batch, hooks)
 
 
 def _index_dtd(settings: PipelineSettings, spark: SparkSession) -> str | os.PathLike[str] | None:
@@ -160,22 +176,48 @@ def _run_once(
             )
         )
     results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
-    tag = f"sardonyx-{uuid.uuid4().hex}"
 
     def write() -> None:
-        spark.sparkContext.addJobTag(tag)  # of this thread only
         sink.claim()
         sink.write(results, 0, matches)
 
-    _interruptible(write, lambda: spark.sparkContext.cancelJobsWithTag(tag), hooks.poll)
+    _cancellable(spark, write, hooks.poll)
     report = _report(0, matches, counts, joined, started, {})
     hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
+    _warn_if_empty(report, settings)
+    on_batch(report)
+
+
+def _prefilter_once(
+    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], prefilter: Prefilter
+) -> None:
+    spark, started = documents.sparkSession, time.monotonic()
+    population = prepare(prefilter.filters, limits=settings.limits, dtd=settings.dtd, spark=spark)
+    decided = documents.select("*", prefilter.column(Matcher(population, settings.limits)))
+    counts: dict[str, int] = {}
+    _cancellable(spark, lambda: counts.update(prefilter.hand_over(decided)), lambda: None)
+    report = BatchReport(0, population.generation.number, counts, 0, time.monotonic() - started, {})
+    _warn_if_empty(report, settings)
+    on_batch(report)
+
+
+def _warn_if_empty(report: BatchReport, settings: PipelineSettings) -> None:
     if not report.counts["documents"]:
         source = settings.source
         what = "document" if source.record is None else f"element {source.record!r}"
-        warnings.warn(f"there is no {what} in {source.path or source.format}", stacklevel=2)
-    on_batch(report)
+        warnings.warn(f"there is no {what} in {source.path or source.format}", stacklevel=3)
+
+
+def _cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[], None]) -> None:
+    """Work whose Spark jobs Ctrl-C cancels."""
+    tag = f"sardonyx-{uuid.uuid4().hex}"
+
+    def tagged() -> None:
+        spark.sparkContext.addJobTag(tag)  # of this thread only
+        work()
+
+    _interruptible(tagged, lambda: spark.sparkContext.cancelJobsWithTag(tag), poll)
 
 
 class _PipelineBatch(EachBatch):
@@ -195,12 +237,52 @@ class _PipelineBatch(EachBatch):
         return False
 
 
+class _PrefilterBatch(EachBatch):
+    """Hands over the wanted documents of each batch. A replay writes them again, and the service drops duplicates."""
+
+    def __init__(
+        self,
+        spark: SparkSession,
+        settings: PipelineSettings,
+        checkpoint: str,
+        on_batch: Callable[[BatchReport], None],
+        prefilter: Prefilter,
+    ) -> None:
+        options = (None, settings.limits, settings.dtd, settings.allow_state_loss)
+        super().__init__(prefilter.filters, checkpoint, self._hand_over, (), *options, spark=spark)
+        self._prefilter, self._on_batch, self._started = prefilter, on_batch, 0.0
+
+    def _process(self, batch: DataFrame, batch_id: int) -> None:
+        self._started = time.monotonic()
+        self._prefilter.await_store(self._followed.refresh)
+        super()._process(batch, batch_id)
+
+    def _matches(self, matcher: Matcher) -> Column:
+        return self._prefilter.column(matcher)
+
+    def _hand_over(self, decided: DataFrame, _joined: DataFrame | None, batch_id: int) -> None:
+        assert self.matcher is not None
+        counts, generation = self._prefilter.hand_over(decided), self.matcher.generation.number
+        self._on_batch(BatchReport(batch_id, generation, counts, 0, time.monotonic() - self._started, {}))
+
+
+def _keep_purpose(checkpoint: Checkpoint, is_prefilter: bool) -> None:
+    """Raise `SettingsError` if the stream began in the other mode, whose generation a replayed batch would get."""
+    if checkpoint.last_batch < 0:
+        if is_prefilter or checkpoint.folder.read_json(_PREFILTER):
+            checkpoint.folder.write_json(_PREFILTER, {"prefilter": is_prefilter})
+    elif (checkpoint.folder.read_json(_PREFILTER) or {}).get("prefilter", False) != is_prefilter:
+        began = "without" if is_prefilter else "with"
+        raise SettingsError(f"the stream of {checkpoint.folder} began {began} prefilter: use a new checkpoint")
+
+
 def _run_stream(
     documents: DataFrame,
     settings: PipelineSettings,
     checkpoint: str,
     on_batch: Callable[[BatchReport], None],
     hooks: Hooks,
+    prefilter: Prefilter | None,
 ) -> None:
     started, busy = time.monotonic(), threading.Lock()
 
@@ -220,26 +302,23 @@ def _run_stream(
         nonlocal started
         started = time.monotonic()
         with busy:
-            sink.claim()
+            if prefilter is None:
+                sink.claim()
             hooks.batch(each, batch, batch_id)
 
-    columns = ("payload", "document_id", "stream", "timestamp")
     spark = documents.sparkSession
-    dtd = _index_dtd(settings, spark)
-    options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
-    each = _PipelineBatch(
-        settings.subscriptions,
-        checkpoint,
-        handle,
-        columns,
-        *options,
-        settings.notification_ids,
-        spark,
-        settings.joins_on,
-        settings.arrival,
-    )
+    each: EachBatch
+    if prefilter is not None:
+        each = _PrefilterBatch(spark, settings, checkpoint, on_batch, prefilter)
+    else:
+        columns, dtd = ("payload", "document_id", "stream", "timestamp"), _index_dtd(settings, spark)
+        options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
+        more = (settings.notification_ids, spark, settings.joins_on, settings.arrival)
+        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more)
     each.checkpoint.check_start()
-    sink = open_sink(spark, settings, each.checkpoint)
+    _keep_purpose(each.checkpoint, prefilter is not None)
+    if prefilter is None:
+        sink = open_sink(spark, settings, each.checkpoint)
     writer = each.attach(documents).foreachBatch(match)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):

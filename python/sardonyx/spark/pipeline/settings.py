@@ -14,6 +14,7 @@ from sardonyx.notification_ids import IdRule
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
+from sardonyx.spark.subscriptions import is_store
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
 
@@ -101,6 +102,14 @@ class SourceSettings(Settings, frozen=True):
         known = _COLUMNS.get(given.get("format") or "binaryFile", {})
         return {**known, **{name: value for name, value in given.items() if value is not None}}
 
+    def is_of_transport(self, name: Literal["document_id", "timestamp"]) -> bool:
+        """Whether that column is by default what a file or Kafka record has anyway, and no publisher has chosen it.
+
+        >>> [SourceSettings(format=name).is_of_transport("document_id") for name in ("binaryFile", "kafka", "parquet")]
+        [True, True, False]
+        """
+        return self.format in _COLUMNS and getattr(self, name) == _COLUMNS[self.format].get(name, name)
+
 
 class SinkSettings(Settings, frozen=True):
     """Where the results go: what `DataFrame.write` writes.
@@ -149,6 +158,11 @@ class PipelineSettings(Settings, frozen=True):
         repr=False,  # a URL may hold a password
     )
     sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
+    prefilter: bool = Field(
+        default=False,
+        description="Instead of notifications, write the documents that the service may need to the Kafka topic of "
+        "`sink`. `subscriptions` is the URL of the service's store.",
+    )
     checkpoint: str | None = Field(
         default=None,
         description="Folder of the stream's progress: a local path or a URI. None: run once over what is there.",
@@ -192,4 +206,17 @@ class PipelineSettings(Settings, frozen=True):
     def _triggers_a_stream(self) -> PipelineSettings:
         if self.checkpoint is None and self.trigger != "available_now":
             raise PydanticCustomError("trigger", "a trigger needs a checkpoint, which makes a stream")
+        return self
+
+    @model_validator(mode="after")
+    def _can_prefilter(self) -> PipelineSettings:
+        needs = {
+            "the URL of the service's store as subscriptions": is_store(self.subscriptions),
+            "source.stream, the service's name for the stream": self.source.stream is not None,
+            "a sink of the format kafka, with the option topic": self.sink.format == "kafka"
+            and "topic" in self.sink.options,
+            "no joins_on, since the service joins": self.joins_on is None,
+        }
+        if self.prefilter and (missing := [what for what, is_given in needs.items() if not is_given]):
+            raise PydanticCustomError("prefilter", "prefilter needs {what}", {"what": "; ".join(missing)})
         return self

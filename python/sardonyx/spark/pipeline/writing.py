@@ -19,7 +19,7 @@ from sardonyx.spark.pipeline.results import Owner, outcome_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
-__all__ = ["Sink", "open_sink"]
+__all__ = ["Sink", "kafka_record_bytes", "open_sink"]
 
 _BATCH = re.compile(r"batch_id=(\d+)")
 _STAGING = "_sardonyx-staging"
@@ -201,19 +201,25 @@ class _BatchDirectories(Sink):
         self._directory.replace(_STAGING, f"batch_id={batch_id}")
 
 
+def kafka_record_bytes(options: Mapping[str, str]) -> tuple[int, str]:
+    """How many bytes of content fit into a record of a Kafka sink, and the message for one that has more."""
+    limit = int(options.get("kafka.max.request.size", _KAFKA_REQUEST_BYTES))
+    message = f"the record exceeds {limit} bytes: raise kafka.max.request.size and the topic's max.message.bytes"
+    return limit - _KAFKA_OVERHEAD_BYTES, message
+
+
 def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
     """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value.
 
     A record that the producer would reject for its size, on every retry of the batch, becomes a dead letter.
     """
-    limit = int(options.get("kafka.max.request.size", _KAFKA_REQUEST_BYTES))
-    message = f"the record exceeds {limit} bytes: raise kafka.max.request.size and the topic's max.message.bytes"
+    room, message = kafka_record_bytes(options)
     error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
     ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
     value, letter = (sf.to_json(row, {"ignoreNullFields": "true"}) for row in (sf.struct("*"), sf.struct(*ids, error)))
     records = results.select("*", sf.coalesce("notification_id", "document_id").alias("key"), value.alias("value"))
     size = sf.coalesce(sf.octet_length("key"), sf.lit(0)) + sf.octet_length("value")
-    fits = size <= limit - _KAFKA_OVERHEAD_BYTES
+    fits = size <= room
     return records.select(
         sf.when(fits, sf.col("key")).otherwise(ids[0]).alias("key"),
         sf.when(fits, sf.col("value")).otherwise(letter).alias("value"),

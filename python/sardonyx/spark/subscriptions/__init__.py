@@ -15,7 +15,7 @@ from sardonyx.spark.subscriptions.tables import FunctionSource, TableSource
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import Folder, open_folder
 
-__all__ = ["Built", "FileSource", "Source", "is_external", "open_source"]
+__all__ = ["Built", "FileSource", "Source", "is_external", "is_store", "open_source"]
 
 _STORE_URL = re.compile(r"(?:postgresql|sqlite)(?:\+\w+)?://|jdbc:\w+:")
 _TABLE = "table:"
@@ -23,7 +23,7 @@ _TABLE = "table:"
 
 def is_external(given: Any) -> bool:
     """Whether subscriptions are behind a URI, in a table or store, or come from a function."""
-    return is_remote(given) or _is_table(given) or _is_store(given) or callable(given)
+    return is_remote(given) or _is_table(given) or is_store(given) or callable(given)
 
 
 def open_source(given: Any, spark: Any = None) -> Source | Folder:
@@ -31,7 +31,9 @@ def open_source(given: Any, spark: Any = None) -> Source | Folder:
 
     `spark` is by default the active session. Raises `SettingsError`, `MissingExtraError` and `OSError`.
     """
-    if _is_store(given):
+    if isinstance(given, Source):
+        return given
+    if is_store(given):
         if isinstance(given, str) and given.startswith("jdbc:"):  # not shown: it may have a password anywhere
             raise SettingsError(
                 "subscriptions: a JDBC URL is not supported; give a Sardonyx store as postgresql://user@host/database, "
@@ -57,7 +59,8 @@ def _is_table(given: Any) -> bool:
     return isinstance(given, str) and given.startswith(_TABLE) and not os.path.exists(given)
 
 
-def _is_store(given: Any) -> bool:
+def is_store(given: Any) -> bool:
+    """Whether subscriptions are a `Store`, or the URL of a database."""
     if isinstance(given, str):
         return _STORE_URL.match(given) is not None
     return "sardonyx.store" in sys.modules and isinstance(given, sys.modules["sardonyx.store"].Store)

@@ -1,0 +1,100 @@
+"""Deciding in Spark's Python workers which documents the service may need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql.types import BinaryType, StringType, StructType
+
+from sardonyx import _core
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
+from sardonyx.profiles import Profile
+from sardonyx.settings import Limits
+from sardonyx.spark.column.answers import answers
+from sardonyx.spark.schemas import arrow_type
+from sardonyx.spark.worker import IndexReference
+
+__all__ = ["ENVELOPE", "WANTED", "WantedTask"]
+
+WANTED, ENVELOPE = "wanted\n", "envelope\n"
+"""How the ids of filters begin: they name a target, whose search ends at the first hit."""
+
+
+@dataclass(frozen=True, slots=True)
+class WantedTask:
+    """`payload`, `document_id` and `stream` in; the `payload` of a wanted document out, or why there is none to send.
+
+    What cannot be parsed or decided here is wanted: the service has its own limits, and keeps the dead letters.
+    """
+
+    index: IndexReference
+    envelopes: Sequence[Envelope]
+    limits: Limits
+    naming: Mapping[str, Any] | None = None
+    """The fields of the profile that finds `stated_id`, an id that a wanted document or its contents state."""
+    kind = StructType().add("payload", BinaryType()).add("stated_id", StringType()).add("reason", StringType())
+
+    def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
+        """Decide on all batches of one task."""
+        index, profile = self.index.index(), Profile(**self.naming) if self.naming else None
+
+        def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+            return _route(index, documents.column("payload"), documents.column("stream"))
+
+        for part, hits, errors in answers(columns, ("payload", "document_id", "stream"), self.index, ask):
+            payloads = part.column("payload")
+            wanted = _rows(hits, WANTED)
+            reasons: list[str | None] = [None] * part.num_rows
+            for row, message in zip(errors["document"].to_pylist(), errors["message"].to_pylist(), strict=True):
+                if payloads[row].is_valid and part.column("document_id")[row].is_valid:
+                    wanted.add(row)
+                else:
+                    reasons[row] = message
+            for row in _rows(hits, ENVELOPE) - wanted:
+                if self._holds_wanted(index, payloads[row].as_py(), part.column("stream")[row].as_py()):
+                    wanted.add(row)
+            sent = [_as_sent(payloads[row]) if row in wanted else None for row in range(part.num_rows)]
+            stated = [self._stated_id(profile, each) if profile and each else None for each in sent]
+            arrays = [pa.array(sent, pa.binary()), pa.array(stated, pa.string()), pa.array(reasons, pa.string())]
+            yield pa.StructArray.from_arrays(arrays, fields=list(arrow_type(self.kind)))
+
+    def _stated_id(self, profile: Profile, payload: bytes) -> str | None:
+        root = root_name(payload)
+        if any(each.keep_uploads and each.root == root for each in profile.envelopes):
+            return None  # the service stores it whole, under the record's id
+        try:
+            contents = profile.unwrap(payload, self.limits) or [payload]
+            return next(filter(None, (profile.facts(each, brief=True).document_id for each in contents)), None)
+        except DocumentError:
+            return None
+
+    def _holds_wanted(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> bool:
+        try:
+            contents = [each for kind in self.envelopes for each in unwrap(envelope, [kind], self.limits)]
+        except DocumentError:
+            return True
+        hits, errors = _route(index, pa.array(contents, pa.binary()), pa.array([stream] * len(contents), pa.string()))
+        return bool(errors.num_rows or _rows(hits, WANTED))
+
+
+def _route(index: _core.Index, payloads: pa.Array, streams: pa.Array) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+    hits, errors = index.route_batch(payloads, streams, threads=1)
+    return pa.record_batch(hits), pa.record_batch(errors)
+
+
+def _rows(hits: pa.RecordBatch, target: str) -> set[int]:
+    is_target = pc.starts_with(hits["subscription_id"].dictionary_decode(), target)
+    return set(hits["document"].filter(is_target).to_pylist())
+
+
+def _as_sent(payload: pa.Scalar) -> bytes:
+    try:
+        return as_bytes(payload.as_py())
+    except UnicodeDecodeError:  # Spark does not check its strings
+        return bytes(payload.as_buffer())

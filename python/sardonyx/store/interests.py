@@ -1,0 +1,46 @@
+"""Reads every subscription that needs documents, for a process that selects them on behalf of the service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from typing import NamedTuple
+
+import pyarrow as pa
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.changes import as_tables
+from sardonyx.store.db.database import has_tenants, version_of
+from sardonyx.subscriptions.tabular import FIELDS, SCHEMA
+
+__all__ = ["ActiveChanges", "read_active"]
+
+
+class ActiveChanges(NamedTuple):
+    """What happened since some version. Unlike `Changes` it includes delayed subscriptions and tenants' joins."""
+
+    version: int
+    """The version that these changes lead to."""
+    removed: Sequence[str]
+    """The ids of those that were removed or suspended. An id may be in `registered` again."""
+    registered: Iterator[pa.Table]
+    """Those that are new, replaced or resumed, with the columns `tabular.SCHEMA`."""
+    area_streams: Sequence[str | None]
+    """The streams of all subscriptions with an area, changed or not; None stands for every stream."""
+
+
+@contextmanager
+def read_active(connection: sa.Connection, since: int) -> Iterator[ActiveChanges]:
+    """The changes after a version, in the connection's snapshot."""
+    known, gone = tables.subscription.c, tables.unregistered.c
+    is_active = known.suspended_at.is_(None) if has_tenants(connection) else sa.true()
+    absent = sa.union_all(
+        sa.select(gone.subscription_id).where(gone.version > since),
+        sa.select(known.subscription_id).where(known.version > since, ~is_active),
+    )
+    removed = connection.scalars(absent).all() if since else []
+    streams = connection.scalars(sa.select(known.stream).where(known.area.is_not(None), is_active).distinct()).all()
+    current = sa.select(*(known[name] for name in FIELDS)).where(known.version > since, is_active)
+    with closing(as_tables(connection, current, SCHEMA)) as registered:
+        yield ActiveChanges(version_of(connection), removed, registered, streams)

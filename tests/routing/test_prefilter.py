@@ -1,0 +1,287 @@
+"""`sardonyx run --prefilter` in front of a service gives the webhooks of a service that reads the whole topic."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import os
+import random
+import signal
+import subprocess
+import sys
+import threading
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+import yaml
+
+from sardonyx.cli import codes
+from tests.routing.kafka_sites import FAST_JAVA, STARTED
+from tests.service.process import Process, serving
+from tests.support.formats import alert, cancel, edxl
+from tests.support.kafka_admin import Administrator, until
+from tests.support.servers import kafka
+
+pytest.importorskip("pyspark")
+pytestmark = [pytest.mark.spark, pytest.mark.timeout(1800)]
+
+from sardonyx.spark.sites.runner import CONNECTOR  # noqa: E402
+
+DEADLY = """
+import os, signal, sys
+from sardonyx.cli import main
+from sardonyx.spark.pipeline.prefilter.stage import Prefilter
+
+hand_over = Prefilter.hand_over
+
+def last(self, documents):
+    \"\"\"Die between Kafka's write and Spark's commit, in a batch that is not a replay.\"\"\"
+    counts = hand_over(self, documents)
+    if os.path.exists(os.environ["DIE_IF"]):
+        os.killpg(0, signal.SIGKILL)
+    return counts
+
+Prefilter.hand_over = last
+main(sys.argv[1:])
+"""
+
+NEAR, FAR = "<circle>47.6,9.3 5</circle>", "<circle>10,10 5</circle>"
+AREA = {"type": "Point", "coordinates": [9.3, 47.6]}
+OPERATOR = {
+    "big": {"query": "/order[@total > 100]"},
+    "delayed": {"query": "/refund", "delay_seconds": 1},
+    "lines": {"query": "<r>{for $l in /basket/line return $l}</r>", "language": "xquery"},
+    "shipped": {"query": "/order->o[sku->a] FOLLOWED BY{a = b, 1 h} /ship->s[sku->b]", "language": "xscl"},
+    "severe": {"query": "/cap:alert[cap:info/cap:severity = 'Severe']"},
+    "mark": {"query": "/mark"},
+}
+TENANT = {"paid": {"query": "/bill->i[no->a] FOLLOWED BY{a = b, 1 h} /payment->p[no->b]", "language": "xscl"}}
+CHANGES: list[dict[str, dict[str, Any] | None]] = [
+    {"big": {"query": "/quote[@n = 3]"}, "near": {"query": "/cap:alert[cap:msgType = 'Cancel']", "area": AREA}},
+    {"lines": None, "near": None, "delayed": {"query": "/quote[@n = 4]", "delay_seconds": 1}},
+    {"lines": OPERATOR["lines"], "big": OPERATOR["big"], "delayed": OPERATOR["delayed"]},
+]
+"""Subscriptions to put, or to delete."""
+
+
+def documents(n: int) -> list[str]:
+    """A round: something for each subscription, among more that is for none."""
+    return [
+        *(f"<quote n='{each}'/>" for each in range(20)),
+        f"<order total='250'><sku>{n}</sku></order>",
+        f"<bill><no>{n}</no></bill>",
+        "<order total='5'/>",
+        "<refund/>",
+        f"<basket><line>{n}</line></basket>",
+        "<torn",
+        alert(f"severe-{n}", FAR),
+        alert(f"near-{n}", NEAR, severity="Minor"),
+        alert(f"far-{n}", FAR, severity="Minor"),
+        edxl(alert(f"wrapped-{n}", FAR), alert(f"beside-{n}", FAR, severity="Minor")),
+        edxl(alert(f"idle-{n}", FAR, severity="Minor")),
+        *(cancel(f"no-{each}-{n}", f"{each}-{n}") for each in ("severe", "near", "far", "wrapped")),
+        f"<ship><sku>{n}</sku></ship>",
+        f"<payment><no>{n}</no></payment>",
+        "<mark/>",
+    ]
+
+
+@contextmanager
+def webhooks() -> Iterator[tuple[str, dict[str, list[tuple[Any, ...]]]]]:
+    """A URL, and the notifications that were posted below it, by path."""
+    received: dict[str, list[tuple[Any, ...]]] = {"/single": [], "/behind": []}
+    fields = ("subscription_id", "document_id", "notification_id", "result", "payload")
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            received[self.path] += [tuple(each.get(name) for name in fields) for each in message["data"]]
+            self.send_response(204)
+            self.end_headers()
+
+        def log_message(self, *_: Any) -> None:
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}", received
+        server.shutdown()
+
+
+class Pair:
+    """Two services with the same subscriptions: `single` reads the topic, and `behind` what Spark hands over."""
+
+    def __init__(self, folder: Path, servers: str, stack: ExitStack) -> None:
+        self.folder, self.admin, self.rounds = folder, Administrator(servers), 0
+        self.topic, self.wanted = uuid.uuid4().hex, uuid.uuid4().hex
+        self.admin.create(self.topic)
+        self.admin.create(self.wanted, partitions=3)
+        url, self.received = stack.enter_context(webhooks())
+        self.clients = []
+        for name, topic in (("single", self.topic), ("behind", self.wanted)):
+            streams = {"s": {"profile": "cap", "sources": [{"kafka": "main", "topic": topic}]}}
+            service = stack.enter_context(serving(folder / name, kafka={"main": self.admin.cluster}, streams=streams))
+            self.clients.append(self._subscribed(service, f"{url}/{name}", stack))
+        options = {"kafka.bootstrap.servers": servers}
+        pipeline = {
+            "source": {
+                "format": "kafka",
+                "options": {**options, "subscribe": self.topic, "startingOffsets": "earliest"},
+                "stream": "s",
+                "profile": "cap",
+            },
+            "subscriptions": f"sqlite:///{folder}/behind/data/sardonyx.db",
+            "sink": {"format": "kafka", "options": {**options, "topic": self.wanted}},
+            "checkpoint": str(folder / "state"),
+            "trigger": 0.2,
+            "spark": {**CONNECTOR, "spark.driver.memory": "600m"},
+        }
+        (folder / "pipeline.yaml").write_text(yaml.safe_dump(pipeline))
+
+    def _subscribed(self, service: Process, hook: str, stack: ExitStack) -> httpx2.Client:
+        client = stack.enter_context(httpx2.Client(base_url=f"{service.url}/v1", headers=service.headers, timeout=60))
+        client.put("/tenants/acme", json={"streams": ["s"]}).raise_for_status()
+        key = client.post("/keys", json={"name": "app", "tenant": "acme", "scopes": ["subscribe", "admin"]})
+        tenant = {"Authorization": f"Bearer {key.raise_for_status().json()['key']}"}
+        for headers, subscriptions in (({}, OPERATOR), (tenant, TENANT)):
+            client.put("/endpoints/hook", json={"url": hook}, headers=headers).raise_for_status()
+            for name, fields in subscriptions.items():
+                self._put(client, name, fields, headers)
+        return client
+
+    @staticmethod
+    def _put(client: httpx2.Client, name: str, fields: dict[str, Any], headers: dict[str, str]) -> None:
+        given = {"stream": "s", "endpoint": "hook", **fields}
+        response = client.put(f"/subscriptions/{name}", json=given, headers=headers)
+        assert response.is_success, response.text
+
+    def change(self, changes: dict[str, dict[str, Any] | None]) -> None:
+        for client in self.clients:
+            for name, fields in changes.items():
+                if fields is None:
+                    client.delete(f"/subscriptions/{name}").raise_for_status()
+                else:
+                    self._put(client, name, fields, {})
+
+    def start(self, *command: str) -> subprocess.Popen[bytes]:
+        arguments = [*(command or ("-m", "sardonyx")), "run", "--prefilter", "--config", "pipeline.yaml"]
+        with open(self.folder / "errors", "ab") as errors:
+            process = subprocess.Popen(
+                [sys.executable, *arguments], stdout=errors, stderr=errors, cwd=self.folder, start_new_session=True,
+                env={**FAST_JAVA, **os.environ, "DIE_IF": str(self.folder / "die")},
+            )  # fmt: skip
+        STARTED.append(process)
+        return process
+
+    def publish(self) -> None:
+        """A round, whose records are a millisecond apart, as `FOLLOWED BY` needs."""
+        payloads = documents(self.rounds)
+        for part in (payloads[:-3], payloads[-3:]):
+            self.admin.send(self.topic, [(None, each) for each in part])
+            time.sleep(0.002)
+        self.rounds += 1
+
+    def check(self, spark: subprocess.Popen[bytes] | None) -> None:
+        """Wait for the notifications of all rounds, and compare them."""
+
+        def is_complete() -> bool:
+            assert spark is None or spark.poll() is None, self.errors()
+            names = [[each[0] for each in received] for received in self.received.values()]
+            return all(each.count(last) >= self.rounds for each in names for last in ("mark", "paid", "delayed"))
+
+        until(is_complete, "the last notifications")
+        single, behind = (sorted(each, key=repr) for each in self.received.values())
+        assert behind == single
+
+    def notified(self, subscription_id: str) -> list[str]:
+        return [each[1] for each in self.received["/behind"] if each[0] == subscription_id]
+
+    def errors(self) -> str:
+        return (self.folder / "errors").read_text()[-3000:]
+
+
+@pytest.fixture
+def pair(cluster: tuple[str, kafka.Line], tmp_path: Path) -> Iterator[Pair]:
+    with ExitStack() as stack:
+        yield Pair(tmp_path, cluster[0], stack)
+
+
+def test_the_webhook_gets_the_notifications_of_a_single_service(pair: Pair) -> None:
+    pair.publish()
+    spark = pair.start()
+    pair.check(spark)
+    assert pair.notified("severe") == ["severe-0", "wrapped-0", "no-severe-0", "no-wrapped-0"]
+    assert [len(pair.notified(name)) for name in ("big", "lines", "shipped")] == [1, 1, 1]
+    records = pair.admin.read(pair.wanted)
+    unwanted = ("<quote", "<order total='5'", alert("near-0")[:90], alert("far-0")[:90])
+    expected = [each for each in documents(0) if not each.startswith(unwanted) and "idle-0" not in each]
+    assert [record.value().decode() for record in records] == expected
+    assert records[0].key().decode() == f"{pair.topic}-0-20"
+    assert dict(records[0].headers()).keys() == {"document-id", "stream", "timestamp", "arrival-time"}
+
+    pair.change(CHANGES[0])
+    pair.publish()
+    pair.check(spark)
+    assert pair.notified("near") == ["no-near-1"]
+    assert len(pair.notified("big")) == 2
+    pair.admin.send(pair.topic, [(None, "<quote/>"), (None, None)])
+    until(lambda: " 0 handed over, 1 dead letter" in pair.errors(), "a batch of which nothing is handed over")
+    assert f"document '{pair.topic}-0-{2 * len(documents(0)) + 1}' is not handed over" in pair.errors()
+
+
+@pytest.mark.soak
+def test_files_without_a_checkpoint_and_a_checkpoint_of_the_other_mode(pair: Pair) -> None:
+    inbox = pair.folder / "inbox"
+    inbox.mkdir()
+    files = {"a.xml": b"<order total='5'/>", "b.xml.gz": gzip.compress(b"<order total='250'/>")}
+    files |= {"c.xml": alert("stated", FAR).encode(), "d.xml": b"<mark>%s</mark>" % (b"x" * 2**20)}
+    for name, content in files.items():
+        (inbox / name).write_bytes(content)
+    path = pair.folder / "pipeline.yaml"
+    streaming = yaml.safe_load(path.read_text()) | {"trigger": "available_now"}
+    streaming["source"] = {"path": "inbox", "stream": "s", "profile": "cap"}
+    path.write_text(yaml.safe_dump(streaming | {"checkpoint": None}))
+    assert pair.start().wait(600) == codes.REFUSED, pair.errors()
+    assert "in all: 4 documents, 2 handed over, 1 dead letter" in pair.errors()
+    assert "document 'd.xml' is not handed over: the record exceeds" in pair.errors()
+    until(lambda: (pair.notified("big"), pair.notified("severe")) == (["b.xml.gz"], ["stated"]), "both webhooks")
+
+    path.write_text(yaml.safe_dump(streaming))
+    assert pair.start().wait(600) == codes.REFUSED, pair.errors()
+    path.write_text(yaml.safe_dump(streaming | {"prefilter": False}))
+    command = [sys.executable, "-m", "sardonyx", "run", "--config", str(path)]
+    done = subprocess.run(command, capture_output=True, text=True, cwd=pair.folder)
+    assert "began with prefilter: use a new checkpoint" in done.stderr
+    assert len(pair.received["/behind"]) == 2
+
+
+@pytest.mark.soak
+def test_killed_while_subscriptions_change(pair: Pair) -> None:
+    """In turn, the driver dies after a batch that Spark then replays, and at a random moment."""
+    pick = random.Random(1)
+    for number in range(6):
+        (pair.folder / "die").unlink(missing_ok=True)
+        pair.publish()
+        spark = pair.start("-c", DEADLY)
+        pair.check(spark)
+        pair.change(CHANGES[number % len(CHANGES)])
+        if number % 2 == 0:
+            (pair.folder / "die").touch()
+        pair.publish()
+        if number % 2:
+            time.sleep(pick.random())
+            os.killpg(spark.pid, signal.SIGKILL)
+        assert spark.wait(600) == -signal.SIGKILL, pair.errors()
+    spark = pair.start()
+    pair.publish()
+    pair.check(spark)
+    handed_over = [record.key() for record in pair.admin.read(pair.wanted) if record.key()]
+    assert len(set(handed_over)) < len(handed_over), "no batch was replayed"
+    print(f"{pair.rounds * len(documents(0))} documents, {len(pair.received['/behind'])} notifications")

@@ -1,0 +1,152 @@
+"""What `sardonyx run --prefilter` selects, without a JVM. tests/routing/test_prefilter.py runs it end to end."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pyarrow as pa
+import pytest
+
+from sardonyx import Subscription
+from sardonyx.errors import SettingsError, SubscriptionFileError
+from sardonyx.profiles import Profile
+from sardonyx.service import Service, ServiceSettings
+from sardonyx.settings import BrokerSettings, Limits
+from sardonyx.store import Delivery, Store
+from sardonyx.store.suspension import suspend
+from tests.support.formats import alert, atom, cancel, edxl, invoice, sbdh
+
+pytest.importorskip("pyspark")
+
+from sardonyx.spark.pipeline.prefilter import stage
+from sardonyx.spark.pipeline.prefilter.task import WantedTask
+from sardonyx.spark.pipeline.settings import PipelineSettings
+
+SINK = {"format": "kafka", "options": {"topic": "wanted"}}
+SHORE = "<circle>47.6,9.3 5</circle>"
+
+
+class Selection:
+    """A store, and a prefilter that follows it."""
+
+    def __init__(self, store: Store) -> None:
+        self.store, self.settings = store, BrokerSettings()
+        self.prefilter = stage.Prefilter(
+            PipelineSettings(source={"stream": "s"}, subscriptions=str(store.engine.url), sink=SINK, prefilter=True)
+        )
+
+    def rows(self, *payloads: Any, stream: str = "s", profile: str = "cap") -> list[dict[str, Any]]:
+        self.prefilter.filters.poll()
+        index = self.prefilter.filters.build(self.settings, None).broker.index
+        reference: Any = SimpleNamespace(index=lambda: index, limits=Limits().model_dump(), unpacking={})
+        envelopes = [each for name in Profile.names() for each in Profile.load(name).envelopes]
+        task = WantedTask(reference, envelopes, Limits(), Profile.load(profile).model_dump())
+        columns = pa.array(payloads), pa.array(["id"] * len(payloads)), pa.array([stream] * len(payloads))
+        return [row for part in task([columns]) for row in part.to_pylist()]
+
+    def wanted(self, *payloads: str, stream: str = "s") -> list[str]:
+        return [row["payload"].decode() for row in self.rows(*payloads, stream=stream) if row["payload"] is not None]
+
+
+@pytest.fixture
+def selection(tmp_path: Path) -> Iterator[Selection]:
+    with Store(tmp_path / "sardonyx.db") as store:
+        yield Selection(store)
+
+
+def test_every_language_and_every_change_counts(selection: Selection) -> None:
+    documents = [
+        "<a n='1'/>",
+        "<a n='2'/>",
+        "<b>X</b>",
+        "<b>y</b>",
+        "<c><d/></c>",
+        "<e><k/></e>",
+        "<f><k/></f>",
+        "<g/>",
+    ]
+    assert selection.wanted(*documents) == []
+    selection.store.register_many(
+        [
+            Subscription("filter", "/a[@n = 1]", stream="s"),
+            Subscription("modern", "/b[lower-case(.) = 'x' and year-from-date(current-date()) > 2000]", "xpath3"),
+            Subscription("transformation", "<r>{for $d in /c/d return $d}</r>", "xquery"),
+            Subscription("join", "/e->x[k->a] FOLLOWED BY{a = b, 1 h} /f->y[k->b]", "xscl"),
+        ]
+    )
+    assert selection.wanted(*documents) == [documents[at] for at in (0, 2, 4, 5, 6)]
+    assert selection.wanted(*documents[:2], stream="other") == []
+    selection.store.unregister(["modern", "join", "transformation", "filter"])
+    selection.store.register_many([("filter", "/a[@n = 2]")])
+    assert selection.wanted(*documents) == [documents[1]]
+    selection.store.register_many([Subscription("always", "<r>{/h}</r>", "xquery", notify_empty=True)])
+    assert selection.wanted(*documents) == documents
+
+
+def test_a_look_up_counts_as_true_and_a_suspended_subscription_as_absent(selection: Selection, tmp_path: Path) -> None:
+    with Store(tmp_path / "sardonyx.db", lookups={"limit": "SELECT 100 WHERE :key = 'c1'"}) as store:
+        assert not store.register_many([("over", "/a[@r = 'north' and @total > sx:lookup('limit', @id)]")]).refused
+    north = "<a r='north' id='c1' total='5'/>"
+    assert selection.wanted(north, north.replace("north", "south")) == [north]
+    with selection.store.writing() as connection:
+        suspend(connection, {"over": "it costs too much"}, datetime.now(UTC), None)
+    assert selection.wanted(north) == []
+
+
+def test_what_cannot_be_decided_here_is_wanted(selection: Selection) -> None:
+    assert selection.wanted("<a", "<a/>") == ["<a"]
+    selection = Selection(selection.store)
+    selection.settings = BrokerSettings(limits=Limits(query_bytes=256))
+    selection.store.register_many([("long", f"/b[. = '{'x' * 300}']")])
+    assert selection.wanted("<a/>") == ["<a/>"]
+
+
+def test_cancellations_and_envelopes(selection: Selection) -> None:
+    selection.store.register_many(
+        [Subscription("severe", "/cap:alert[.//cap:severity = 'Severe']", namespaces=Profile.load("cap").namespaces)]
+    )
+    severe, minor = alert("1", SHORE), alert("2", SHORE, severity="Minor")
+    wanted = [severe, cancel("3", "1"), edxl(minor, severe), atom(cancel("4", "1"))]
+    assert selection.wanted(minor, edxl(minor), atom(minor), sbdh(invoice()), *wanted) == wanted
+
+
+def test_an_area_needs_the_alerts_that_cancellations_inherit_from(selection: Selection, tmp_path: Path) -> None:
+    minor = alert("2", SHORE, severity="Minor")
+    service = Service(ServiceSettings(data=tmp_path, streams={"s": {"profile": "cap"}}))
+    cancellations = Subscription("near", "/cap:alert[cap:msgType = 'Cancel']", stream="s")
+    service.register(cancellations, Delivery(area='{"type": "Point", "coordinates": [0, 0]}'))
+    service.store.close()
+    assert selection.wanted(minor, "<a/>") == [minor]
+    assert selection.wanted(minor, stream="other") == []
+    selection.store.unregister("near")
+    assert selection.wanted(minor) == []
+
+
+def test_what_is_sent(selection: Selection) -> None:
+    selection.store.register_many([("all", "/*")])
+    rows = selection.rows(alert("7"), edxl(alert("8")), "<?xml version='1.0' encoding='iso-8859-1'?><é/>", None)
+    assert [row["stated_id"] for row in rows] == ["7", "8", None, None]
+    assert rows[2]["payload"] == "<?xml version='1.0'?><é/>".encode()
+    assert [row["reason"] is not None for row in rows] == [False, False, False, True]
+    assert [row["stated_id"] for row in selection.rows(invoice("9"), sbdh(invoice("9")), profile="ubl")] == ["9", None]
+
+
+def test_a_batch_waits_for_the_store(selection: Selection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(stage, "_RETRY_S", 0)
+    problems = ["down", "down", None]
+    selection.prefilter.await_store(lambda: (None, problems.pop(0)))
+    assert problems == []
+    monkeypatch.setattr(stage, "STORE_PATIENCE_S", 0)
+    with pytest.raises(SubscriptionFileError, match="down; the next run continues"):
+        selection.prefilter.await_store(lambda: (None, "down"))
+
+
+def test_the_settings_say_what_is_missing() -> None:
+    with pytest.raises(
+        SettingsError, match=r"service's store as subscriptions; source\.stream.*; a sink of the format"
+    ):
+        PipelineSettings(source="inbox", subscriptions="alerts.yaml", prefilter=True)
