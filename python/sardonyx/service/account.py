@@ -48,7 +48,7 @@ from sardonyx.store.keys import Key
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.maintenance import retention
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.records import Backtest, Published, Registered
+from sardonyx.store.records import Backtest, Published, Registered, SourceState
 from sardonyx.store.scope import NOTICES
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
@@ -384,6 +384,14 @@ class Account(Queries):
         if payloads:
             return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
         return found
+
+    def sources(self) -> list[SourceState]:
+        """All feeds and folders that were read, with the times of their last poll, also if that was not stored."""
+        states = super().sources()
+        for at, each in enumerate(states):
+            if times := self.service.intake.quiet_polls.get((each.source_id, each.stream)):
+                states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
+        return states
 
     def api_keys(self, after: int = 0, limit: int | None = None) -> list[Key]:
         """Its valid API keys, oldest first, after the number `after`; for the operator also those of tenants."""

@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from datetime import datetime
 from difflib import get_close_matches
 from typing import NamedTuple
 
@@ -50,6 +51,8 @@ class Intake:
         self._checked: set[str] = set()
         self.unrecognised: dict[str | None, Unrecognised] = {}
         """By stream, since the service started."""
+        self.quiet_polls: dict[tuple[str, str], tuple[datetime, datetime]] = {}
+        """By source and stream: when a poll found nothing new and was not stored, and when the next is due."""
 
     def documents(self, stream: str, payload: bytes | str, name: str, limits: Limits | None = None) -> list[Document]:
         """The contents of an envelope, or else the payload itself, with the ids and times that they state.

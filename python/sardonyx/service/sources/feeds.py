@@ -22,6 +22,7 @@ from sardonyx.service.formats.identity import Incoming
 from sardonyx.service.service import Service
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.contents import Contents, ContentsReader
+from sardonyx.service.sources.error_log import ErrorLog
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, embedded, last_number, publish
@@ -72,6 +73,7 @@ class FeedReader:
         self._every = timedelta(seconds=source.seconds)
         self._fetcher = Fetcher(pool, source)
         self._contents = ContentsReader(service, memory.stream, source)
+        self._errors = ErrorLog(memory.source_id, memory.stream, service.clock)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
         """Links that sent `Retry-After`."""
@@ -108,6 +110,7 @@ class FeedReader:
             _logger.exception("reading the feed %s failed", self._memory.source_id)
             error = f"{type(failure).__name__}: {failure}"
         error = error and FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(error)[:_ERROR_CHARACTERS])
+        self._errors.note(error, is_partial=not has_failed)
         await self._work(self._memory.keep, items, error, wait, is_partial=not has_failed)
         return wait
 

@@ -17,6 +17,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.service import Service
+from sardonyx.service.sources.error_log import ErrorLog
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, documents_of, last_number, publish
 from sardonyx.service.sources.upgrade import not_published_whole
@@ -83,6 +84,7 @@ class FolderReader:
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(service.settings.broker)
+        self._errors = ErrorLog(memory.source_id, memory.stream, service.clock)
         self._look_seconds = 0.0
         """How long it took to find out what is new, without publishing it."""
         self._fault: str | None = None
@@ -115,6 +117,7 @@ class FolderReader:
         except Exception as failure:
             _logger.exception("reading the folder %s failed", self._memory.source_id)
             error = f"{type(failure).__name__}: {failure}"
+        self._errors.note(error)
         await asyncio.to_thread(self._memory.keep, items, error, self._every)
 
     async def _publish(self, batch: _Batch) -> dict[str, str]:

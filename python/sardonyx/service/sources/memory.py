@@ -66,7 +66,9 @@ class Memory:
         self.failures = 0 if error is None or is_partial else self.failures + 1
         self.due_at = now + next_look
         is_quiet = not changed and not forgotten and error is None and self._written == (None, self.repairs)
+        quiet_polls, key = self._service.intake.quiet_polls, (self.source_id, self.stream)
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
+            quiet_polls[key] = (now, self.due_at)
             return
         values: dict[str, Any] = {
             "etag": self.etag,
@@ -79,7 +81,10 @@ class Memory:
         }
         if error is None:
             values["succeeded_at"] = now
+        elif key in quiet_polls:
+            values["succeeded_at"] = quiet_polls[key][0]
         sources.save(self._service.store, self.source_id, self.stream, values, changed, forgotten)
+        quiet_polls.pop(key, None)
         self.items = {**{item: self.items[item] for item in gone}, **items}
         self._gone = gone
         self._written_at, self._written = now, (error, self.repairs)
