@@ -13,6 +13,7 @@ from sardonyx import _core
 from sardonyx.relational.databases import Busy, Connection
 from sardonyx.relational.expressions import standalone
 from sardonyx.store.db.components import INSTALLATION
+from sardonyx.subscriptions.lookups import rows_with_lookups
 
 __all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed"]
 
@@ -117,9 +118,9 @@ def complete(connection: Connection, subscriptions: pa.Table, numbers: pa.Array)
     """Write the queries that PostgreSQL has to evaluate: those of `numbers`, of which conditions are not enough."""
     rows = subscriptions.filter(pa.compute.is_in(subscriptions["number"], value_set=numbers))
     texts: list[str | None] = []
-    for query, language, namespaces, ignore in zip(
-        *(rows[name].to_pylist() for name in ("query", "language", "namespaces", "ignore_namespaces")), strict=True
-    ):
+    columns = (rows[name].to_pylist() for name in ("query", "language", "namespaces", "ignore_namespaces"))
+    with_lookups = set(rows_with_lookups(rows))
+    for row, (query, language, namespaces, ignore) in enumerate(zip(*columns, strict=True)):
         known = json.loads(namespaces) if namespaces else None
-        texts.append(standalone(query, known, ignore) if language == "xpath" else None)
+        texts.append(standalone(query, known, ignore) if language == "xpath" and row not in with_lookups else None)
     connection.append("verification", pa.table({"number": rows["number"], "xpath": pa.array(texts, pa.string())}))

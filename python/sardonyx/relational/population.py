@@ -17,6 +17,7 @@ from sardonyx.relational.databases import Busy, Connection, connected
 from sardonyx.relational.filters import Integers, filters_of
 from sardonyx.relational.tables import CONDITIONS, DELAYED, RANGES, TABLES
 from sardonyx.store import Store
+from sardonyx.subscriptions.lookups import FUNCTION, rows_with_lookups, weakened
 
 __all__ = ["MatchingTables", "update"]
 
@@ -86,7 +87,15 @@ class MatchingTables:
         # The store takes what the core takes; only a later core might not.
         reasons = {"xscl": "a Broker matches joins, with the earlier documents that it keeps; SQL does not"}
         other = "it is suspended, reads a tenant's derived stream, or this version does not take the query"
-        return [DeadLetter("unsupported", reasons.get(kind, other), subscription_id=name) for name, kind in rows]
+        letters = [DeadLetter("unsupported", reasons.get(kind, other), subscription_id=name) for name, kind in rows]
+        select = (
+            f"SELECT subscription_id, query, language FROM subscription WHERE replace(query, '{FUNCTION}', '') <> query"
+        )
+        schema = pa.schema(dict.fromkeys(("subscription_id", "query", "language"), pa.string()))
+        table, listed = self._connection.fetch(select, schema), {name for name, _ in rows}
+        names = [table["subscription_id"][row].as_py() for row in rows_with_lookups(table)]
+        reason = "it uses a look-up, which `Store.publish` and the service match; SQL does not"
+        return letters + [DeadLetter("unsupported", reason, None, name) for name in names if name not in listed]
 
     def always_candidates(self) -> int:
         """How many filters have no condition: the core looks at them with every document."""
@@ -156,7 +165,7 @@ class MatchingTables:
         if not self._connection.has_store:
             self._connection.append("subscription", table)
         table = table.filter(pc.not_equal(table["language"], "xscl"))
-        parts = _core.decompose(table.drop_columns(["number"]))
+        parts = _decomposed(table)
         if parts["conjunctions"].num_rows:
             filters = filters_of(table, parts, self._intern)
             for name in _FILTERS:
@@ -206,6 +215,16 @@ class MatchingTables:
         run(f"DELETE FROM linear_path WHERE path NOT IN (SELECT path FROM condition UNION {used})")
         version, paths, _ = self._connection.state()
         self._write_state(version, paths + 1, 0)
+
+
+def _decomposed(table: pa.Table) -> _core.Decomposition:
+    """A filter with look-ups has only necessary conditions, so that in-database matching reports its candidates."""
+    parts = _core.decompose(weakened(table).drop_columns(["number"]))
+    if rows := rows_with_lookups(table):
+        found = parts["conjunctions"]
+        exact = pc.and_not(found["exact"], pc.is_in(found["row"], pa.array(rows, pa.uint32())))
+        parts["conjunctions"] = found.set_column(found.schema.get_field_index("exact"), "exact", exact)
+    return parts
 
 
 def update(store: Store, on_progress: Callable[[int], None] | None = None, *, patience: float = 3600) -> int:

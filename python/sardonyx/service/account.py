@@ -49,10 +49,12 @@ from sardonyx.store.lookup import Lookup
 from sardonyx.store.maintenance import retention
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest, Published, Registered, SourceState
+from sardonyx.store.reference_data.admission import NO_AREA
 from sardonyx.store.scope import NOTICES
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
+from sardonyx.subscriptions.lookups import has_lookup
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["Account", "ForbiddenStreamError", "Host"]
@@ -137,7 +139,7 @@ class Account(Queries):
     def subscription_count(self) -> int:
         """How many subscriptions a tenant has; for the operator, how many are matched at once."""
         if self.scope.tenant is None:
-            return len(self.service.population.broker) + self.service.tenant_joins.subscriptions
+            return self.service.population.count + self.service.tenant_joins.subscriptions
         return Holdings(self.store).subscriptions(self.scope.prefix)
 
     def require_publishing(self, stream: str | None) -> None:
@@ -258,7 +260,11 @@ class Account(Queries):
         warnings += service.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
         warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
-        if delay is not None or subscription.language == "xscl":
+        if (
+            delay is not None
+            or subscription.language == "xscl"
+            or has_lookup(subscription.query, subscription.language)
+        ):
             warnings += service.intake.deferred_warnings(subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
 
@@ -318,6 +324,7 @@ class Account(Queries):
             scope=self.scope,
             default_stream=self._default_stream,
             admit=partial(admission.refusals, self.settings, self.scope),
+            lookups=self.store.lookups,
         )
         return Registration(self.store, policy, wishes, delay)
 
@@ -362,13 +369,17 @@ class Account(Queries):
             by_log = known.delay_seconds is None  # the log lacks what still waits
         subscription = self.complete(subscription)
         with self.metered():
-            said = Broker(self.owner.budget(len(document.payload or b""))).explain(subscription, document)
+            said = backtesting.alone(self, subscription, self.owner.budget(len(document.payload or b""))).explain(
+                document
+            )
             return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
 
     def recipient(self, draft: Subscription, area: str | None, by_log: bool = False) -> DraftRecipient:
-        """Applies areas and references to one subscription, as publishing does."""
+        """Applies areas and references to one subscription, as publishing does. Raises `SubscriptionError`."""
+        if area is not None and has_lookup(draft.query, draft.language):
+            raise InvalidFieldError(NO_AREA)
         stored = replace(draft, subscription_id=self.scope.stored(draft.subscription_id))
-        return DraftRecipient(self.references, stored, area, lambda: backtesting.broker_of(self, draft), by_log)
+        return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), by_log)
 
     def backtest(
         self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-import warnings as python_warnings
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from datetime import date
@@ -15,7 +14,7 @@ from typing import Any
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.errors import CostLimitError, DocumentError, EvaluationError, SardonyxError, SubscriptionError
+from sardonyx.errors import DocumentError, SubscriptionError
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import Document, Subscription
 from sardonyx.service.areas.geometry import read_area, swapped
@@ -23,11 +22,13 @@ from sardonyx.service.formats.recipients import DraftRecipient
 from sardonyx.service.formats.references import References
 from sardonyx.service.settings import RequestLimits
 from sardonyx.service.tenants.strikes import STRIKES
+from sardonyx.settings import BrokerSettings
 from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
+from sardonyx.store.reference_data.alone import Alone
 
-__all__ = ["backtest", "broker_of", "cautions", "misplaced", "over_budget", "warnings", "with_recipient"]
+__all__ = ["alone", "backtest", "cautions", "misplaced", "over_budget", "warnings", "with_recipient"]
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document, whose id is its number, and the subscriptions that it satisfies, names those to notify."""
@@ -35,6 +36,8 @@ Select = Callable[[Document, Sequence[str]], Sequence[str]]
 _LARGE_DOCUMENT = threading.Lock()
 """Concurrent backtests hold one large document in memory between them."""
 _LARGE_BYTES = 1024 * 1024
+_BATCH_DOCUMENTS = 256
+"""Of a draft with look-ups, so many documents share a query."""
 _SHOWN = 100
 _TRIED_FOR_WARNING = 1000
 _TRIED_FOR_COST = 20
@@ -44,17 +47,15 @@ def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
     return subscription_ids
 
 
-def broker_of(queries: Queries, draft: Subscription) -> Broker:
-    """A broker with only this subscription. Raises `SubscriptionError`."""
-    broker = Broker(queries.broker_settings)
-    with python_warnings.catch_warnings():
-        # `cautions` has them.
-        python_warnings.simplefilter("ignore")
-        broker.register(draft)
-    return broker
+def alone(queries: Queries, draft: Subscription, settings: BrokerSettings | None = None) -> Alone:
+    """A subscription by itself, with the look-ups and by default the budget of a scope. Raises `SubscriptionError`."""
+    tenant = queries.scope.tenant
+    return Alone(
+        draft, settings or queries.broker_settings, queries.store.lookups, tenant.tenant_id if tenant else None
+    )
 
 
-def cautions(broker: Broker, subscription_id: str) -> list[str]:
+def cautions(broker: Broker | Alone, subscription_id: str) -> list[str]:
     """Why a subscription of a broker can never match, may mislead or cannot be indexed."""
     ids = pa.array([subscription_id])
     never = [f"It can never match: {reason}" for _, reason in broker.index.never_matching(ids)]
@@ -74,41 +75,63 @@ def backtest(
     `select` applies areas and references. A join is tried with each document alone, so it matches none.
     It stops at one of the `limits`, or after a match if `is_enough()`. Raises `SubscriptionError`.
     """
-    broker = broker_of(queries, draft)
+    tested = alone(queries, draft)
     tried = undecided = size = 0
     matched: list[int] = []
     per_day: dict[date, tuple[int, int]] = {}
     since = cut_short = None
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
-    for row in islice(history.newest_documents(queries.store, draft.stream, queries.scope), max(documents, 0)):
-        size += row.size
+    newest = islice(history.newest_documents(queries.store, draft.stream, queries.scope), max(documents, 0))
+    for rows in _batches(newest, _BATCH_DOCUMENTS if tested.uses_lookups else 1):
+        size += sum(row.size for row in rows)
         is_too_large = size > scale * limits.backtest_bytes
         if tried and (is_too_large or time.thread_time() > deadline):
             cut_short = "limits.backtest_bytes" if is_too_large else "limits.backtest_seconds"
             break
-        with _LARGE_DOCUMENT if row.size > _LARGE_BYTES else nullcontext():
-            found = _matches(queries, broker, row, select)
-        tried, undecided, since = tried + 1, undecided + (found is None), row.received_at
-        total, fitting = per_day.get(since.date(), (0, 0))
-        per_day[since.date()] = (total + 1, fitting + bool(found))
-        if found:
-            matched.append(row.number)
-            if is_enough():
-                break
+        with _LARGE_DOCUMENT if rows[-1].size > _LARGE_BYTES else nullcontext():
+            answers = _matches(queries, tested, rows, select)
+        for row, found in zip(rows, answers, strict=True):
+            tried, undecided, since = tried + 1, undecided + (found is None), row.received_at
+            total, fitting = per_day.get(since.date(), (0, 0))
+            per_day[since.date()] = (total + 1, fitting + bool(found))
+            if found:
+                matched.append(row.number)
+        if any(answers) and is_enough():
+            break
     shown = queries.documents(numbers=matched[:_SHOWN], limit=_SHOWN)
     return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, undecided)
 
 
-def _matches(queries: Queries, broker: Broker, row: Any, select: Select) -> bool | None:
-    """Whether a stored document would have notified; None if the draft cannot be evaluated on it."""
-    payload = row.payload or history.payload_of(queries.store, row.number)
-    document = Document(str(row.number), payload, queries.scope.shown(row.stream) or None, arrival=row.received_at)
-    try:
-        names = broker.match(document)
-    except (DocumentError, EvaluationError):
-        return None
-    return bool(select(document, names))
+def _batches(rows: Iterable[Any], most: int) -> Iterator[list[Any]]:
+    """They start small and double, so that the limits are checked early; a large document ends its batch."""
+    batch, size, length = [], 0, 1
+    for row in rows:
+        batch.append(row)
+        size += row.size
+        if len(batch) == length or size > _LARGE_BYTES:
+            yield batch
+            batch, size, length = [], 0, min(2 * length, most)
+    if batch:
+        yield batch
+
+
+def _matches(queries: Queries, draft: Alone, rows: Sequence[Any], select: Select) -> list[bool | None]:
+    """Whether each stored document would have notified; None if the draft cannot be evaluated on it."""
+    documents = [
+        Document(
+            str(row.number),
+            row.payload or history.payload_of(queries.store, row.number),
+            queries.scope.shown(row.stream) or None,
+            arrival=row.received_at,
+        )
+        for row in rows
+    ]
+    found = draft.match(documents)
+    failed = {letter.document_id for letter in found.letters}
+    return [
+        None if each.document_id in failed else bool(select(each, found.ids[each.document_id])) for each in documents
+    ]
 
 
 def over_budget(queries: Queries, draft: Subscription) -> int:
@@ -116,7 +139,7 @@ def over_budget(queries: Queries, draft: Subscription) -> int:
     if draft.language == "xscl":
         return 0
     try:
-        broker = broker_of(queries, draft)
+        tested = alone(queries, draft)
     except SubscriptionError:
         return 0  # registration reports it
     rows = islice(history.newest_documents(queries.store, draft.stream, queries.scope), _TRIED_FOR_COST)
@@ -124,10 +147,8 @@ def over_budget(queries: Queries, draft: Subscription) -> int:
     for row in (each for each in rows if each.size <= _LARGE_BYTES):
         tried += 1
         payload = row.payload or history.payload_of(queries.store, row.number)
-        try:
-            broker.results(Document("", payload, queries.scope.shown(row.stream), arrival=row.received_at))
-        except SardonyxError as error:
-            failed += isinstance(error, CostLimitError)
+        found = tested.match([Document("", payload, queries.scope.shown(row.stream), arrival=row.received_at)])
+        failed += any(letter.kind == "cost_limit" for letter in found.letters)
         if failed == STRIKES:
             return failed
     return failed if failed == tried else 0

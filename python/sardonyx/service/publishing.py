@@ -82,6 +82,8 @@ class Publisher:
         self._fair_notices = FairMatcher(
             service.population.broker, service.tenants, self._suspender.withhold, only_filters=True
         )
+        self._with_lookups = service.population.with_lookups
+        self._fair_lookups = FairMatcher(self._with_lookups.broker, service.tenants, self._withhold, only_filters=True)
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
@@ -167,9 +169,15 @@ class Publisher:
             matches.extend(self._fair_notices([each for each in documents if each.stream in private]))
         if matches.notifications:
             matches.mark_earlier(self._population.broker, documents)
+        if self._with_lookups:
+            self._with_lookups.add_to(matches, documents, self._store.notification_ids, self._fair_lookups)
         if self._tenant_joins.is_used:
             matches.extend(self._tenant_joins.publish(documents, self._suspender.withhold))
         return matches
+
+    def _withhold(self, due: dict[str, str]) -> None:
+        self._suspender.withhold(due)
+        self._with_lookups.withhold(due)
 
     def _write(self, group: Sequence[_Request]) -> list[Published]:
         started = time.perf_counter()
@@ -212,6 +220,7 @@ class Publisher:
             self._tenant_joins.commit(max((each.number or 0 for each in published), default=0))
         if self._suspender.committed():
             self._service.notices.has_suspensions = True
+            self._with_lookups.release()
         self._service.metrics.publishing.observe(time.perf_counter() - started)
         return published
 

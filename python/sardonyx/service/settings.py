@@ -22,6 +22,7 @@ from sardonyx.service.channels.settings import ChannelsByName, ChannelSettings
 from sardonyx.service.kafka.settings import ClustersByName, is_topic
 from sardonyx.service.tenants.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.store.reference_data.settings import LookupSettings
 from sardonyx.store.scope import Tenant
 from sardonyx.system.locations import local_path
 
@@ -232,6 +233,9 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         default_factory=dict,
         repr=False,
         description="Kafka clusters by name, each with settings of librdkafka. `${NAME}` is an environment variable.",
+    )
+    lookups: Mapping[str, LookupSettings] = Field(
+        default_factory=dict, description="Reference data by name, which filters read with `sx:lookup`."
     )
     result_copies_bytes: int | None = Field(
         default=None,

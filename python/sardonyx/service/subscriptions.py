@@ -19,6 +19,7 @@ from sardonyx.service.formats.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
 from sardonyx.store.db.database import installation_lags, undecidable_in_database
+from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.scope import Scope
 from sardonyx.subscriptions.cautions import caution
 
@@ -35,7 +36,14 @@ class LiveSubscriptions:
 
     def __init__(self, store: Store, settings: ServiceSettings) -> None:
         self.areas = Areas()
-        self.index = SavedIndex(store, settings.data / "index", settings.broker, on_areas=self._update_areas)
+        self.index = SavedIndex(
+            store, settings.data / "index", settings.broker, on_areas=self._update_areas, skips_lookups=True
+        )
+        store.declare(settings.lookups)
+        store.lookups.check()
+        self.with_lookups = StoredLookups(store, store.lookups, settings.broker)
+        """The filters that use look-ups; `broker` has all others."""
+        self.with_lookups.refresh()
         self.broker.notification_ids = store.notification_ids
         self._store = store
         self._settings = settings
@@ -49,6 +57,11 @@ class LiveSubscriptions:
         self.streams = Streams.load(settings, self.profile)
 
     @property
+    def count(self) -> int:
+        """How many are matched at once."""
+        return len(self.broker) + len(self.with_lookups)
+
+    @property
     def broker(self) -> Broker:
         """The broker that matches."""
         return self.index.broker
@@ -59,18 +72,19 @@ class LiveSubscriptions:
         return None if name is None else self._profile(name)
 
     def find(self, subscription_id: str) -> Subscription | None:
-        """A subscription; None for one with a delay, which is not in memory."""
-        with suppress(UnknownSubscriptionError):
-            return self.broker[subscription_id]
+        """A subscription; None for one with a delay, which is not in memory. Look-ups in it are translated."""
+        for broker in (self.broker, self.with_lookups.broker):
+            with suppress(UnknownSubscriptionError):
+                return broker[subscription_id]
         return None
 
     def refresh(self) -> None:
         """Apply what changed in the store."""
-        self.index.refresh()
+        self.with_lookups.refresh(self.index.refresh)
 
     def follow(self) -> None:
         """Apply what other processes changed."""
-        if self._store.version != self.index.version:
+        if (version := self._store.version) != self.index.version or self.with_lookups.is_behind(version):
             self.refresh()
         if installation_lags(self._store):
             with self._updating:

@@ -86,10 +86,16 @@ class Store(Database):
         self._with_lookups: StoredLookups | None = None
         super().__init__(url, schema=schema, precheck=precheck, notification_ids=notification_ids)
         try:
-            self.lookups = Lookups(lookups, self.engine.url.render_as_string(hide_password=False))
+            self.declare(lookups or {})
         except BaseException:
             self.close()
             raise
+
+    def declare(self, lookups: Declared) -> None:
+        """Replace the look-ups of this object; they are not stored. Raises `SettingsError`. Not thread-safe."""
+        former, self.lookups = self.lookups, Lookups(lookups, self.engine.url.render_as_string(hide_password=False))
+        self._with_lookups = None
+        former.close()
 
     def close(self) -> None:
         """Close all connections, and remove a temporary store."""
@@ -218,7 +224,8 @@ class Store(Database):
         found = self._with_lookups
         if found is None or settings not in (None, found.broker.settings):
             found = self._with_lookups = StoredLookups(self, self.lookups, settings)
-        found.refresh(version)
+        if found.is_behind(version):
+            found.refresh()
         return found
 
     def explain(

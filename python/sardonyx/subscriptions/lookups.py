@@ -26,6 +26,7 @@ __all__ = [
     "MARK",
     "Translation",
     "Use",
+    "has_lookup",
     "label",
     "rows_with_lookups",
     "translate",
@@ -87,18 +88,17 @@ def translate(query: str, language: str | None = None, ignore_namespaces: bool =
 
 
 def rows_with_lookups(subscriptions: pa.Table) -> list[int]:
-    """The rows whose queries call a look-up, rightly or wrongly."""
+    """The rows for which `has_lookup` is true."""
     queries = subscriptions["query"]
     rows = pc.indices_nonzero(pc.match_substring(queries, FUNCTION).combine_chunks())
     found = subscriptions.select(["query", "language"]).take(rows).to_pydict().values()
-    return [
-        row
-        for row, query, language in zip(rows.to_pylist(), *found, strict=True)
-        if (language or "xpath") in FILTER_LANGUAGES and _calls_lookup(query, language)
-    ]
+    return [row for row, query, language in zip(rows.to_pylist(), *found, strict=True) if has_lookup(query, language)]
 
 
-def _calls_lookup(query: str, language: str | None) -> bool:
+def has_lookup(query: str, language: str | None) -> bool:
+    """Whether a filter calls a look-up, rightly or wrongly."""
+    if FUNCTION not in query or (language or "xpath") not in FILTER_LANGUAGES:
+        return False
     if language != "xpath3" or "(:" not in query:
         return any(found[1] is None for found in _CALL.finditer(query))
     try:

@@ -12,7 +12,7 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.backtesting import broker_of, cautions
+from sardonyx.service.backtesting import alone, cautions
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
@@ -96,7 +96,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
         is_shared = account is service and subscription_id in service.broker
-        holder = service.broker if is_shared else broker_of(account, known.subscription)
+        holder = service.broker if is_shared else alone(account, known.subscription)
         backtest, hint = _backtest(account, known)
         return pages(
             request,

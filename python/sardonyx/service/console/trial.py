@@ -16,7 +16,6 @@ from fastapi import APIRouter, Depends, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 from starlette.datastructures import UploadFile
 
-from sardonyx.broker import Broker
 from sardonyx.errors import (
     DocumentError,
     EvaluationError,
@@ -33,7 +32,7 @@ from sardonyx.service.access.stored import turn
 from sardonyx.service.account import Account
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.areas.geometry import as_geojson, as_written, read_area
-from sardonyx.service.backtesting import broker_of, cautions
+from sardonyx.service.backtesting import alone, cautions
 from sardonyx.service.console.clauses import essential
 from sardonyx.service.console.conditions import Condition, conditions_of, marks, with_condition
 from sardonyx.service.console.drawing import Drawing, drawn
@@ -315,8 +314,8 @@ class Trial:
                 area = None
             if draft.query:
                 answer.backtest = self._account.backtest(draft, area=area, payloads=False)
-                alone = broker_of(self._account, self._account.complete(draft))
-                answer.cautions = [*cautions(alone, draft.subscription_id), *ignored]
+                by_itself = alone(self._account, self._account.complete(draft))
+                answer.cautions = [*cautions(by_itself, draft.subscription_id), *ignored]
                 answer.hint = why_none(self._account, draft, area, answer.backtest)
         except SubscriptionError as error:
             answer.error = error
@@ -328,9 +327,8 @@ class Trial:
             try:
                 # A join needs a document for each of its blocks.
                 if draft.query and draft.language != "xscl":
-                    answer.explanation = Broker(self._account.owner.budget(len(text))).explain(
-                        self._account.complete(draft), document
-                    )
+                    budget = self._account.owner.budget(len(text))
+                    answer.explanation = alone(self._account, self._account.complete(draft), budget).explain(document)
                     answer.parts = essential(answer.explanation.parts)
                     if draft.language in FILTER_LANGUAGES:
                         found, answer.value_lines = marks(

@@ -14,6 +14,7 @@ from sardonyx.service.formats.identity import Incoming, causal_order, incoming
 from sardonyx.service.formats.references import UNSTORED, References
 from sardonyx.store.lookup import Found, Lookup, StatedId
 from sardonyx.store.notifications import Row
+from sardonyx.store.reference_data.alone import Alone
 
 __all__ = ["DraftRecipient", "Recipients"]
 
@@ -132,7 +133,7 @@ def _can_follow(
 class DraftRecipient:
     """The same decision for one subscription, had it always been registered. For one thread.
 
-    `area` is GeoJSON. `broker` makes a broker that holds only this subscription; it is called at most once. With
+    `area` is GeoJSON. `alone` makes this subscription ready to match; it is called at most once. With
     `by_log` the notification log says which earlier documents it received.
     """
 
@@ -141,11 +142,11 @@ class DraftRecipient:
         references: References,
         draft: Subscription,
         area: str | None,
-        broker: Callable[[], Broker],
+        alone: Callable[[], Alone],
         by_log: bool = False,
     ) -> None:
         self._references, self._draft = references, draft
-        self._broker, self._by_log = cache(broker), by_log
+        self._alone, self._by_log = cache(alone), by_log
         self.has_area = area is not None
         self._areas = Areas()
         self._areas.update({draft.subscription_id: area})
@@ -200,5 +201,5 @@ class DraftRecipient:
 
     def _matches(self, found: Found) -> bool:
         with suppress(SardonyxError):  # undecided, so not notified
-            return bool(self._broker().results(found.document))
+            return any(self._alone().match([found.document]).ids.values())
         return False

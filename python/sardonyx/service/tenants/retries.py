@@ -7,9 +7,9 @@ from dataclasses import replace
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.areas.selection import Areas
+from sardonyx.service.backtesting import alone
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References, Streams
-from sardonyx.service.tenants.budgets import match_alone
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.notifications import resolving
@@ -20,7 +20,7 @@ __all__ = ["retry"]
 
 
 def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:
-    """Decide the pair of a dead letter by the subscription's current query, alone on the owner's budget.
+    """Decide the pair of a dead letter by the current query and reference data, alone on the owner's budget.
 
     None if the letter is about no such pair. If it is decided, the letter is deleted and a match is notified, once;
     so are the updates and cancellations that came since. Otherwise the result is `refused`.
@@ -39,7 +39,7 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
     if known.subscription.language == "xscl":
         raise InvalidFieldError("a join cannot be retried, since its state has moved on", subscription_id=name)
     document = Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
-    found = match_alone(owner.budget(stored.size), [known.subscription], document)
+    found = alone(queries, known.subscription, owner.budget(stored.size)).match([document])
     published = Published(stored.document_id, stored.stream, generation, stored.number)
     if found.letters:
         return replace(published, refused=found.letters[0], dead_letter=number)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.errors import LookupFailedError, from_core
+from sardonyx.errors import DocumentError, EvaluationError, LookupFailedError, from_core
 from sardonyx.explanation import Explanation
-from sardonyx.model import Document, Subscription
+from sardonyx.model import DeadLetter, Document, Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.matching import Matches
 from sardonyx.store.reference_data.enrichment import Enrichment
@@ -57,18 +58,19 @@ class Alone:
 
     def match(self, documents: Sequence[Document]) -> Matches:
         """Match documents with distinct ids; each has an entry in `Matches.ids`. Joins match nothing."""
-        if self._matcher is None:
-            return Matches.of_batch(self._broker, documents)
-        return self._matcher(documents)
-
-    def results(self, document: Document) -> list[tuple[str, str | None]]:
-        """As `Broker.results`; it also raises `LookupFailedError`."""
-        if self._matcher is None:
-            return self._broker.results(document)
-        found = self._matcher([document])
-        for letter in found.letters:
-            raise from_core(letter.kind, {"message": letter.message})
-        return [(name, None) for name in found.ids[document.document_id]]
+        if self._matcher is not None:
+            return self._matcher(documents)
+        found = Matches()
+        for document in documents:
+            try:
+                pairs = self._broker.results(document)
+            except (DocumentError, EvaluationError) as error:
+                name = self._subscription.subscription_id if isinstance(error, EvaluationError) else None
+                letter = replace(DeadLetter.of(error), document_id=document.document_id, subscription_id=name)
+                found.letters, pairs = [*found.letters, letter], []
+            found.ids[document.document_id] = [who for who, _ in pairs]
+            found.results[document.document_id] = {who: result for who, result in pairs if result is not None}
+        return found
 
     def explain(self, document: Document) -> Explanation:
         """As `Broker.explain`, with the current values of its look-ups. Where one fails, `error` says so."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 import pyarrow as pa
 import sqlalchemy as sa
@@ -31,21 +31,37 @@ class StoredLookups(LookupMatcher):
         self._store, self._version = store, 0
         self._refreshing = threading.Lock()
         self._withheld: set[str] = set()
+        self._released: set[str] = set()
 
-    def refresh(self, version: int | None = None) -> None:
-        """Apply what changed in the store; nothing is read if that is known to be at an applied `version`."""
-        if version is not None and version <= self._version:
-            return
-        with self._refreshing, self._store.reading() as connection:
-            if (version := version_of(connection)) == self._version:
-                return
-            stale = {name for name in _changed(connection, self._version) if name in self} if len(self) else set()
-            for table in read_with_lookups(connection, self._version):
-                stale.difference_update(table["subscription_id"].to_pylist())
-                self._load(connection, table)
+    def is_behind(self, version: int) -> bool:
+        """Whether `refresh` has something to do for a store of this version."""
+        return version > self._version or bool(self._released)
+
+    def refresh(self, refresh_others: Callable[[], object] = lambda: None) -> None:
+        """Apply what changed in the store.
+
+        `refresh_others` updates the matcher of all other subscriptions. It runs after the additions and before the
+        removals, so that a subscription which gains or loses its look-up is never in neither.
+        """
+        with self._refreshing:
+            with self._store.reading() as connection:
+                version, released = version_of(connection), sorted(self._released.copy())
+                stale = self._add_changed(connection) if version != self._version else set()
+                for table in read_in_force(connection, released):
+                    self._load(connection, table.take(pa.array(rows_with_lookups(table), pa.int64())))
+            refresh_others()
             if stale:
                 self.change(stale, ())
             self._version = version
+            self._released.difference_update(released)
+
+    def _add_changed(self, connection: sa.Connection) -> set[str]:
+        """Returns those that are to be removed."""
+        stale = {name for name in _changed(connection, self._version) if name in self} if self else set()
+        for table in read_with_lookups(connection, self._version):
+            stale.difference_update(table["subscription_id"].to_pylist())
+            self._load(connection, table)
+        return stale
 
     def _load(self, connection: sa.Connection, table: pa.Table) -> None:
         owners = Holdings(connection).owners(table["subscription_id"].to_pylist())
@@ -57,13 +73,9 @@ class StoredLookups(LookupMatcher):
         self._withheld.update(set(subscription_ids).difference(self.broker.unregister(subscription_ids)))
 
     def release(self) -> None:
-        """Apply what changed in the store, and match the withheld subscriptions that are in force there."""
-        self.refresh()
-        if self._withheld:
-            with self._refreshing, self._store.reading() as connection:
-                for table in read_in_force(connection, sorted(self._withheld)):
-                    self._load(connection, table.take(pa.array(rows_with_lookups(table), pa.int64())))
-            self._withheld = set()
+        """Let the next `refresh` bring back those of the withheld subscriptions that are in force in the store."""
+        self._released.update(self._withheld)
+        self._withheld = set()
 
 
 def _changed(connection: sa.Connection, since: int) -> sa.ScalarResult[str]:

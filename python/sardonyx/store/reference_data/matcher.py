@@ -170,6 +170,9 @@ class LookupMatcher:
     ) -> None:
         """Add to what another matcher found for documents, and for those that its joins derived from them."""
         found = self([*documents, *matches.derived], match)
+        for each in matches.notifications:  # for a moment, both matchers may have a subscription that is replaced
+            if each.subscription_id in self and each.subscription_id in (own := found.ids.get(each.document_id, ())):
+                found.ids[each.document_id] = [name for name in own if name != each.subscription_id]
         for document in documents:
             if own := found.ids[document.document_id]:
                 matches.ids[document.document_id] = sorted({*matches.ids.get(document.document_id, ()), *own})

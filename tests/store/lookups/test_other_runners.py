@@ -1,0 +1,61 @@
+"""Whatever cannot look values up refuses the subscription, or keeps every document that it might want."""
+
+import logging
+from contextlib import closing
+
+import pytest
+
+import sardonyx
+from sardonyx import Broker
+from sardonyx.errors import UnsupportedError
+from sardonyx.relational import Matcher, install
+from sardonyx.store import SavedIndex
+from tests.store.lookups.conftest import OVER, on_postgresql, on_sqlite, order
+from tests.support.databases import sql
+
+REFUSAL = "sx:lookup() reads reference data, which is not available here"
+
+
+@pytest.mark.parametrize(("language", "query"), [("xpath", OVER), ("xpath3", OVER), ("xquery", f"<r>{{{OVER}}}</r>")])
+def test_a_broker_refuses(language, query):
+    with pytest.raises(UnsupportedError, match="reads reference data"):
+        sardonyx.check(query, language=language)
+    (letter,) = Broker().register_many([("s", query, language)]).refused
+    assert letter.message.startswith(REFUSAL)
+
+
+@on_sqlite
+def test_followers_of_a_store_say_what_they_lack(opened, tmp_path, caplog):
+    store = opened()
+    store.register_many([("over", "/order")])
+    index = SavedIndex(store, tmp_path / "index")
+    store.register_many([("over", OVER)])
+    index.refresh()
+    index.save()
+    for follower in (index, SavedIndex(store, tmp_path / "index")):
+        assert [(each.subscription_id, each.kind) for each in follower.refused] == [("over", "unsupported")]
+        assert follower.broker.match(order("o")) == []
+    caplog.clear()
+    with caplog.at_level(logging.WARNING, "sardonyx"):
+        assert len(store.broker()) == 0
+    assert "leaves out subscriptions with look-ups" in caplog.text
+
+
+def test_the_matcher_in_sql_refuses_and_the_store_makes_up_for_it(opened):
+    store = opened()
+    store.register_many([("over", OVER), ("plain", "/order")])
+    with closing(Matcher(store)) as matcher:
+        assert [each.subscription_id for each in matcher.publish_many([order("o")])] == ["plain"]
+        assert [(each.subscription_id, "look-up" in each.message) for each in matcher.refused] == [("over", True)]
+        report = store.publish([order("1"), order("2", total=5)], matcher)
+    assert [f"{each.document_id}:{each.subscription_id}" for each in report] == ["1:over", "1:plain", "2:plain"]
+
+
+@on_postgresql
+def test_in_database_matching_leaves_a_dead_letter_for_candidates(shop, opened):
+    store = opened()
+    store.register_many([("over", OVER), ("elsewhere", f"{OVER}[total = 1]"), ("plain", "/order")])
+    install(store)
+    sql(shop, f"INSERT INTO document (document_id, payload) VALUES ('o', '{order('').payload}')")
+    assert sql(shop, "SELECT subscription_id FROM notification") == [("plain",)]
+    assert sql(shop, "SELECT subscription_id, kind FROM dead_letter") == [("over", "unsupported")]
