@@ -20,6 +20,7 @@ __all__ = [
     "JoinState",
     "PathSet",
     "Projection",
+    "Restructuring",
     "Splitter",
     "View",
     "__version__",
@@ -525,13 +526,33 @@ class Projection:
     def project(self, payload: bytes | str) -> bytes | None:
         """The part of a document that is needed; None if it cannot be read, or a line could not."""
 
-def conditions(table: Any, limits: Mapping[str, int | str] | None = None) -> Any:
+@final
+class Restructuring:
+    """Writes projections with the values of steps as attributes. Steps are those of `steps` in what `conditions` gives.
+
+    `carried` are the lines of attributes of earlier steps that stay; each of `steps` is a name, a query and its URIs.
+    """
+
+    def __new__(
+        cls,
+        lines: list[str],
+        carried: list[str],
+        steps: list[tuple[str, str, list[str]]],
+        limits: Mapping[str, int | str],
+        cost_limit: int,
+    ) -> Self: ...
+    def restructure(self, payload: bytes | str, earlier: list[str]) -> bytes | None:
+        """None if something cannot be read, a step fails, or a result could differ. `earlier` steps have been run."""
+
+def conditions(table: Any, limits: Mapping[str, int | str] | None = None, remainders: bool = False) -> Any:
     """For each subscription a filter that every document satisfies which it has something for.
 
     `table`: the columns that `Index.register` takes. The record batch has a row for each of its rows: `query` (string;
     null if it may be any document, or if the subscription would be refused), `namespaces` (string: JSON, or null) and
     `needs` (string: lines for `Projection`; null if the subscription needs whole documents). `query` is
-    XPath 1.0, with `ignore_namespaces` (bool); `sharper` is described at `sardonyx.routing.interests.QUERIES`.
+    XPath 1.0, with `ignore_namespaces` (bool); `sharper` and `steps` are described at
+    `sardonyx.routing.interests.QUERIES`. With `remainders`, `remainder` (string) has `query` and `namespaces` of the
+    remainder query as JSON, where there are `steps`.
     The filter of a transformation is its matching part, that of a join has the patterns of its blocks as alternatives.
     """
 

@@ -8,8 +8,8 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.routing import Network
-from sardonyx.routing.parts import Part
-from sardonyx.routing.records import Arrival, Received, Record, arrivals
+from sardonyx.routing.records import Arrival
+from tests.routing.hops import travel
 
 FILLING = f"<text>{'much text ' * 50}</text>"
 
@@ -73,51 +73,37 @@ def _entries(topic: str, child: str) -> Subscription:
     return Subscription(f"{topic} {child}", query, language="xquery")
 
 
-def _chain() -> tuple[Network, Record]:
-    """Three sites in a row, and what the first sends of the feed."""
+def _chain() -> Network:
     network = Network([("paris", "london"), ("london", "oslo")])
     network.register("london", _entries("sport", "summary"))
     network.register("oslo", _entries("storm", "title"))
-    (sent,) = network.routers["paris"].route([Arrival(Document("1", FEED))])
-    return network, sent
-
-
-def _cross(network: Network, record: Record, origin: str) -> dict[str, list[Record]]:
-    """By topic, what the site at the end of a link makes of a record."""
-    site = record.topic.removeprefix("link.")
-    found: dict[str, list[Record]] = {}
-    for made in network.routers[site].route(arrivals([Received(*record[1:], 0, 0, None, origin)], site, {})[0]):
-        found.setdefault(made.topic, []).append(made)
-    return found
-
-
-def _header(record: Record) -> Part:
-    return Part.read(dict(record.headers)["parts"].decode())
+    return network
 
 
 def test_a_later_hop_projects_again() -> None:
-    network, first = _chain()
-    (second,) = _cross(network, first, "paris")["link.oslo"]
-    assert b"<summary>" in first.value
-    assert second.value == b"<feed><entry><topic>storm</topic><title>storm news</title></entry></feed>"
-    assert _header(second).needs < _header(first).needs
+    journey = travel(_chain(), "paris", Document("1", FEED))
+    assert b"<summary>" in journey.links["london"].value
+    assert journey.links["oslo"].value == b"<feed><entry><topic>storm</topic><title>storm news</title></entry></feed>"
+    first, second = journey.part("london"), journey.part("oslo")
+    assert first and second and second.needs < first.needs
 
 
 @pytest.mark.parametrize(("topic", "child"), [("storm", "text"), ("flood", "title")])
 def test_a_later_hop_claims_nothing_that_was_left_out_before(topic: str, child: str) -> None:
     """A subscription that came while the part was under way would else answer from missing nodes."""
-    network, first = _chain()
-    query = f"<n>{{count(/feed/entry[topic = '{topic}']/{child})}}</n>"
-    network.register("oslo", Subscription("late", query, language="xquery"))
-    (second,) = _cross(network, first, "paris")["link.oslo"]
-    assert _header(second).needs <= _header(first).needs
-    told = _cross(network, second, "london")["notifications"]
-    assert [json.loads(record.value)["subscription_id"] for record in told] == ["storm title"]
+    network = _chain()
+    late = Subscription("late", f"<n>{{count(/feed/entry[topic = '{topic}']/{child})}}</n>", language="xquery")
+    journey = travel(network, "paris", Document("1", FEED), lambda _: network.register("oslo", late))
+    first, second = journey.part("london"), journey.part("oslo")
+    assert first and second and second.needs < first.needs
+    assert journey.subscribers() == ["sport summary", "storm title"]
 
 
-@pytest.mark.parametrize("header", ["{", "[]", '{"sites": [[]], "needs": ""}', '{"sites": [], "needs": 1}'])
+@pytest.mark.parametrize(
+    "header",
+    ["{", "[]", '{"sites": [[]], "needs": ""}', '{"sites": [], "needs": 1}', '{"sites": [], "needs": "", "steps": 1}'],
+)
 def test_an_unreadable_header_is_a_dead_letter(header: str) -> None:
-    network, _ = _chain()
-    (record,) = network.routers["london"].route([Arrival(Document("1", FEED), "paris", None, header)])
+    (record,) = _chain().routers["london"].route([Arrival(Document("1", FEED), "paris", None, header)])
     assert record.topic == "dead-letters"
     assert "header parts" in json.loads(record.value)["error"]["message"]

@@ -19,11 +19,14 @@ __all__ = ["EVERYTHING", "QUERIES", "Change", "Interests", "conditions", "filter
 EVERYTHING = "/*"
 """The routing query that every document satisfies."""
 
-QUERIES = tabular.SCHEMA.append(pa.field("needs", pa.string())).append(pa.field("sharper", pa.string()))
-"""Columns of routing queries: those of filters in XPath 1.0, which every release reads, and two more.
+_MORE = ("needs", "sharper", "steps")
+
+QUERIES = pa.schema([*tabular.SCHEMA, *(pa.field(name, pa.string()) for name in _MORE)])
+"""Columns of routing queries: those of filters in XPath 1.0, which every release reads, and three more.
 
 `needs` is what is needed of a document; null for the whole document. `sharper` is null, or a JSON object with `query`,
 `language`, `namespaces` and `ignore_namespaces` of a filter that takes fewer documents, for sites that can read it.
+`steps` is null, or JSON with the steps that a site on the way may run (`restructuring`); it counts only with `needs`.
 """
 
 _BEYOND_XPATH_1 = r"(-case|ends-with|exists|matches|replace|contains-words)\s*\("
@@ -45,7 +48,7 @@ def conditions(subscriptions: pa.Table) -> pa.Table:
     may_be_beyond = pc.fill_null(pc.match_substring_regex(table["query"], _BEYOND_XPATH_1), False)
     stays = pc.and_not(pc.equal(pc.fill_null(table["language"], "xpath"), "xpath"), may_be_beyond)
     others, filters = table.filter(pc.invert(stays)), table.filter(stays)
-    for name in ("needs", "sharper"):
+    for name in _MORE:
         filters = filters.append_column(QUERIES.field(name), pa.nulls(filters.num_rows, pa.string()))
     if not others.num_rows:
         return filters
@@ -62,8 +65,7 @@ def conditions(subscriptions: pa.Table) -> pa.Table:
         "stream": streams,
         "ignore_namespaces": found["ignore_namespaces"],
         "notify_empty": no,
-        "needs": found["needs"],
-        "sharper": found["sharper"],
+        **{name: found[name] for name in _MORE},
     }
     return pa.concat_tables([filters, pa.table(mapped, schema=QUERIES)])
 

@@ -1,9 +1,9 @@
 """Parts of documents: what a link carries where everybody behind it only has transformations (ONYX, section 4.2.2).
 
 A part has all nodes that some of these transformations look at or give out. It says in a header which sites it is for,
-and what it was made for. A site that gets it runs its subscriptions on it as on any document, and drops the answers of
-those that the part was not made for: they had nothing for the document, or were not known where the part was made.
-Each later hop projects the part again, to what both it was made for and the next link needs.
+and what it was made for. Each later hop projects it again, to what both it was made for and the next link needs.
+Where that is smaller, a part has the values of steps in the place of what they read: see `restructuring`. To a site of
+an earlier release it is a part like any other.
 """
 
 from __future__ import annotations
@@ -11,18 +11,18 @@ from __future__ import annotations
 import hashlib
 import json
 from base64 import b64encode
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import lru_cache, partial
+from typing import NamedTuple
 
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.broker import Broker
-from sardonyx.routing.interests import conditions
-from sardonyx.subscriptions import tabular
+from sardonyx.routing.restructuring import TEMPLATE, Step, Template, shared_steps, template_line
+from sardonyx.settings import Limits
 
-__all__ = ["IN_PARTS", "LINK", "Part", "needed", "needs_of", "part_of", "read_needs"]
+__all__ = ["IN_PARTS", "LINK", "Part", "lines_of", "needed", "needs_of", "part_of", "read_needs"]
 
 IN_PARTS = "\t"
 """Ends the name of a target whose queries need only parts of documents."""
@@ -40,6 +40,10 @@ _MOST_LINES = 10_000
 """With more of them, documents stay whole."""
 _EVERYTHING = "everything"
 """Takes the place of all lines."""
+_MOST_TEMPLATES = 200
+"""With more of them, their steps are left to later hops."""
+_STEPS_SHARE = 10
+"""The steps of a link may cost this fraction of `Limits.cost_limit`; so they hardly add to a document's budget."""
 _TOKEN = 12
 """Characters that stand for a line."""
 _WORTH = 0.8
@@ -60,6 +64,10 @@ def needed(needs: Iterable[frozenset[str]]) -> frozenset[str]:
     ['/a/b?', 'all items']
     """
     lines = frozenset[str]().union(*needs)
+    templates = {line for line in lines if line.startswith(TEMPLATE)}
+    if len(templates) > _MOST_TEMPLATES:
+        read = map(Template.read, templates)
+        lines = (lines - templates).union(*(one.lines() if one else {_EVERYTHING} for one in read))
     items = {line for line in lines if _CONDITION in line}
     if _ALL_ITEMS in lines or len(items) > _MOST_CONDITIONS:
         lines = lines - items | {_ALL_ITEMS}
@@ -68,8 +76,20 @@ def needed(needs: Iterable[frozenset[str]]) -> frozenset[str]:
 
 def needs_of(queries: pa.Table) -> frozenset[str]:
     """What routing queries (`interests.QUERIES`) need together, without those that need whole documents."""
-    texts = queries["needs"].unique().to_pylist() if "needs" in queries.column_names else ()
-    return needed(read_needs(text) or frozenset() for text in texts)
+    if "needs" not in queries.column_names:
+        return frozenset()
+    columns = [name for name in ("needs", "steps") if name in queries.column_names]
+    rows = queries.group_by(columns, use_threads=False).aggregate([]).to_pylist()
+    return needed(lines_of(row["needs"], row.get("steps")) for row in rows)
+
+
+def lines_of(needs: str | None, steps: str | None) -> frozenset[str]:
+    """The lines of a routing query with these columns. With steps, they are a template and the conditions on items."""
+    lines = read_needs(needs)
+    if lines is None or steps is None:
+        return lines or frozenset()
+    items = frozenset(line for line in lines if _CONDITION in line)
+    return items | {template_line(lines - items, steps)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,41 +100,28 @@ class Part:
     """The sites that want it."""
     needs: frozenset[str]
     """What it was made for: a token for each line."""
+    steps: frozenset[str] = frozenset()
+    """The names of the steps that have been run on it."""
 
     @classmethod
     def read(cls, text: str) -> Part:
         """Of the header's text. Raises `ValueError` if that is no such header."""
         match json.loads(text):
-            case {"sites": list(sites), "needs": str(needs)} if all(isinstance(site, str) for site in sites):
-                return cls(frozenset(sites), _tokens(needs))
+            case {"sites": list(sites), "needs": str(needs), **more}:
+                steps = more.get("steps", [])
+                are_texts = isinstance(steps, list) and all(isinstance(name, str) for name in (*sites, *steps))
+                if are_texts and "".join(steps).isascii():
+                    return cls(frozenset(sites), _tokens(needs), frozenset(steps))
         raise ValueError("it must be a JSON object with sites and needs")
 
     def header(self) -> str:
         """The inverse of `read`."""
-        return json.dumps({"sites": sorted(self.sites), "needs": _joined(self.needs)})
+        steps = {"steps": sorted(self.steps)} if self.steps else {}
+        return json.dumps({"sites": sorted(self.sites), "needs": _joined(self.needs), **steps})
 
     def has(self, line: str) -> bool:
         """Whether it has all that a line asks for."""
         return _token(line) in self.needs or (_CONDITION in line and _token(_ALL_ITEMS) in self.needs)
-
-    def is_enough(self, subscription_id: str | None, broker: Broker) -> bool:
-        """Whether a subscription answers as it would on the whole document. What is no longer there does not."""
-        if subscription_id is None:
-            return True
-        try:
-            subscription = broker[subscription_id]
-        except KeyError:
-            return False
-        if subscription.language != "xquery":
-            return False
-        lines = _lines_needed(tuple(tabular.row_of(subscription).values()))
-        return lines is not None and all(map(self.has, lines))
-
-
-@lru_cache(maxsize=10_000)
-def _lines_needed(row: tuple[object, ...]) -> frozenset[str] | None:
-    given = dict(zip(tabular.FIELDS, row, strict=True)) | {"subscription_id": "1"}
-    return read_needs(conditions(pa.Table.from_pylist([given], schema=tabular.SCHEMA))["needs"][0].as_py())
 
 
 @lru_cache(maxsize=100_000)
@@ -132,35 +139,65 @@ def _joined(tokens: frozenset[str]) -> str:
     return "".join(sorted(tokens))
 
 
+class _Way(NamedTuple):
+    """A way to make parts."""
+
+    write: Callable[[bytes], bytes | None]
+    part: Part
+    """The header, without sites."""
+
+
 @lru_cache(maxsize=100)
-def _projection(needs: tuple[frozenset[str], ...], came: Part | None) -> tuple[_core.Projection, frozenset[str]] | None:
-    """The projection to what several sites need, and the tokens of its lines; None if nothing can be left out."""
+def _ways(needs: tuple[frozenset[str], ...], came: Part | None, limits: Limits) -> tuple[_Way, ...]:
+    """The projection to what several sites need, and the restructuring if there are steps to run; none for all."""
     lines = needed(needs)
-    if _EVERYTHING in lines:
-        return None
-    if came is not None:
-        if _ALL_ITEMS in lines and not came.has(_ALL_ITEMS):
-            return None  # tokens do not tell which of them are the conditions that still hold
-        lines = frozenset(filter(came.has, lines))
-    return _core.Projection(sorted(lines - {_ALL_ITEMS})), frozenset(map(_token, lines))
+    plain = frozenset(line for line in lines if not line.startswith(TEMPLATE))
+    read = [Template.read(line) for line in sorted(lines - plain)]
+    templates = [template for template in read if template is not None]
+    if _EVERYTHING in lines or len(templates) < len(read):
+        return ()
+    earlier = came.steps if came else frozenset()
+    carried = [step for template in templates for step in template.steps if step.name in earlier]
+    attributes = sorted({f"{step.item}/@{step.name}" for step in carried})
+
+    def after(steps: Iterable[Step]) -> tuple[frozenset[str], frozenset[str]]:
+        names = frozenset(step.name for step in steps)
+        return names, plain.union(*(template.lines(names) for template in templates))
+
+    done, wanted = after(carried)
+    missing = {line for line in wanted if came and not came.has(line)}
+    # Tokens do not tell which of them are conditions, nor whom the steps that have been run are for.
+    if _ALL_ITEMS in missing or (earlier and any(_CONDITION not in line for line in missing)):
+        return ()
+    projection = _core.Projection([*sorted(wanted - missing - {_ALL_ITEMS}), *attributes])
+    projected = _Way(projection.project, Part(frozenset(), frozenset(map(_token, wanted - missing)), done))
+    new = [step for step in shared_steps(templates) if step.name not in done]
+    if missing or not new:
+        return (projected,)
+    done, wanted = after([*carried, *new])
+    restructuring = _core.Restructuring(
+        sorted(wanted - {_ALL_ITEMS}),
+        attributes,
+        [(step.name, step.query, list(step.uris)) for step in new],
+        limits.for_core(),
+        limits.cost_limit // _STEPS_SHARE,
+    )
+    write = partial(restructuring.restructure, earlier=sorted(earlier))
+    return projected, _Way(write, Part(frozenset(), frozenset(map(_token, wanted)), done))
 
 
 def part_of(
-    payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...], came: Part | None = None
+    payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...], limits: Limits, came: Part | None = None
 ) -> tuple[bytes, str] | None:
-    """The part of a document that these sites need, and its header; None if it saves little or nothing.
+    """The smallest part of a document that these sites need, and its header; None if it saves little or nothing.
 
-    With `came`, the payload is a part already, and the new one claims nothing that this one does not.
+    Steps are run within `limits`. With `came` the payload is a part, and the new one claims nothing that it lacks.
     """
-    made_for = _projection(needs, came and replace(came, sites=frozenset()))
-    if made_for is None:
-        return None
-    projection, tokens = made_for
     most = len(payload) * _WORTH if came is None else len(payload) + len(came.header()) - 1
-    if len(tokens) * _TOKEN >= most:
-        return None
-    header = Part(frozenset(sites), tokens).header()
-    part = projection.project(payload)
-    if part is None or len(part) + len(header) > most:
-        return None
-    return part, header
+    best = None
+    for way in _ways(needs, came and replace(came, sites=frozenset()), limits):
+        header = replace(way.part, sites=frozenset(sites)).header()
+        part = way.write(payload) if len(header) < most else None
+        if part is not None and len(part) + len(header) <= most:
+            best, most = (part, header), len(part) + len(header) - 1
+    return best

@@ -10,7 +10,8 @@ from pathlib import Path
 from sardonyx.broker import Broker, Routes
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
-from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.model import DeadLetter, Document
+from sardonyx.routing.answers import answers
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import LINK, Part, part_of
 from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, dead_letter, notification, refusal
@@ -22,9 +23,6 @@ from sardonyx.system.durable import read_json, write_json
 __all__ = ["Router"]
 
 _STATE = "router.json"
-
-_MOST_TRIES = 10
-"""So often documents are matched again while subscriptions change all the time."""
 
 _LOCAL = ("limit", "doctype_forbidden")
 """Why a site refuses documents that others may take: their `Limits` differ."""
@@ -166,7 +164,7 @@ class Router:
         routes = Routes(self.table.wanted.index)
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
         letters = list(report.dead_letters)
-        unread = _unread(letters)
+        unread, limits = _unread(letters), self.broker.settings.limits
         records: list[Record] = []
         links: dict[tuple[object, ...], list[Hop]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
@@ -190,7 +188,7 @@ class Router:
                 links[decision] = list(self.table.hops(root, wanted_by, is_unread))
             for hop in links[decision]:
                 topic = f"link.{hop.neighbour}"
-                part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs)
+                part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits)
                 if part is None:
                     records.append(Record(topic, key, payload, headers))
                 else:
@@ -216,8 +214,8 @@ class Router:
             else:
                 readable.append(arrival)
         documents = [arrival.document for arrival in readable]
-        news, letters = self._answers(documents, parts)
-        unread = _unread(letters)
+        news, letters = answers(self.broker, documents, parts)
+        unread, limits = _unread(letters), self.broker.settings.limits
         for arrival, part, wanted_by in zip(readable, parts, self.table.match(documents), strict=True):
             name, payload, root = arrival.document.document_id, arrival.document.payload, arrival.root or self.site
             if root not in self.sites.neighbours:
@@ -226,7 +224,7 @@ class Router:
             for hop in self._onward(root, part, wanted_by, name in unread):
                 assert isinstance(payload, bytes), "it has been matched"
                 came = replace(part, sites=hop.takers)
-                smaller = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, came)
+                smaller = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits, came)
                 value, header = smaller or (payload, came.header())
                 headers = [*self._headers(arrival), ("parts", header.encode())]
                 records.append(Record(f"link.{hop.neighbour}", name.encode(), value, headers))
@@ -245,29 +243,6 @@ class Router:
             if takers := named | hop.takers if is_open else named:
                 # What a site needs whose queries do not hold here is not known.
                 yield Hop(neighbour, takers, hop.needs if named <= hop.takers else None)
-
-    def _answers(
-        self, documents: Sequence[Document], parts: Sequence[Part]
-    ) -> tuple[list[Notification], list[DeadLetter]]:
-        """What subscriptions of this site say of documents that came in part, without those that need more of them."""
-        names = [document.document_id for document in documents]
-        for _ in range(_MOST_TRIES):
-            generation = self.broker.generation
-            report = self.broker.match_batch(documents)
-            news: list[Notification] = []
-            for document, part, told, results in zip(documents, parts, report.ids(), report.results(), strict=True):
-                name, ids = document.document_id, self.broker.notification_ids
-                ids.observe([(name, document.stream)] if told else ())
-                news += (
-                    Notification(name, taker, ids.make(name, taker, document.stream), results.get(taker))
-                    for taker in told
-                    if part.is_enough(taker, self.broker)
-                )
-            failed = zip(report.errors["document"].to_pylist(), report.dead_letters(names), strict=True)
-            letters = [letter for row, letter in failed if parts[row].is_enough(letter.subscription_id, self.broker)]
-            if self.broker.generation == generation:
-                break  # else a subscription may have been replaced between its answer and the look at what it needs
-        return news, letters
 
     def _headers(self, arrival: Arrival) -> Headers:
         document, root = arrival.document, arrival.root or self.site

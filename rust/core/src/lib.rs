@@ -19,6 +19,7 @@ pub mod population;
 pub mod predicates;
 pub mod projection;
 pub mod relational;
+pub mod restructuring;
 pub mod schema;
 pub mod subscriptions;
 pub mod transform;

@@ -9,7 +9,9 @@ use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::prelude::*;
 use pyo3::types::PyMapping;
+use sardonyx_core::restructuring::Split;
 use sardonyx_core::subscriptions::{Condition, Wanted, wanted};
+use sardonyx_core::xpath::alternatives::uris;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -27,42 +29,67 @@ fn fields_text(condition: &Condition) -> String {
         .to_string()
 }
 
+/// The steps of a transformation as JSON. Conditions on items are left out, so that it is the same for all constants.
+fn steps_text(split: &Split) -> String {
+    let steps = split.steps.iter().map(|step| {
+        let (query, uris) = (&step.query.query, &step.query.uris);
+        json!({"name": step.name, "query": query, "uris": uris, "item": step.item, "needs": step.needs})
+    });
+    let needs: Vec<&String> = split.needs.iter().filter(|line| !line.contains('\t')).collect();
+    json!({"needs": needs, "steps": steps.collect::<Vec<_>>()}).to_string()
+}
+
+/// A remainder query as a JSON object of the fields of subscriptions.
+fn remainder_text(split: &Split) -> String {
+    let namespaces = split.remainder.namespaces().map(|(prefix, uri)| (prefix, Value::from(uris(uri))));
+    json!({"query": split.remainder.query, "namespaces": namespaces.collect::<Map<_, _>>()}).to_string()
+}
+
 /// The conditions of a table of subscriptions.
 #[pyfunction]
-#[pyo3(signature = (table, limits=None))]
+#[pyo3(signature = (table, limits=None, remainders=false))]
 pub(crate) fn conditions<'py>(
     py: Python<'py>,
     table: Batches,
     limits: Option<&Bound<'_, PyMapping>>,
+    remainders: bool,
 ) -> PyResult<Bound<'py, PyAny>> {
     let Batches(batches) = table;
     let limits = AllLimits::read(limits)?.query;
     let found = crate::errors::work(py, || {
         let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
         let count = columns.iter().map(|columns| columns.ids.len()).sum();
-        let mut found: Vec<Wanted> = vec![Wanted::default(); count];
+        let mut found: Vec<(Wanted, Option<String>, Option<String>)> = vec![Default::default(); count];
         given(&columns, |given, _| {
             for subscription in given {
                 // What is refused here may be registered elsewhere, where limits are higher.
-                found[subscription.row as usize] = wanted(subscription, limits).unwrap_or_default();
+                let mut wanted = wanted(subscription, limits).unwrap_or_default();
+                let split = wanted.split.take();
+                let remainder = split.as_ref().filter(|_| remainders).map(remainder_text);
+                found[subscription.row as usize] = (wanted, split.as_ref().map(steps_text), remainder);
             }
         });
         let (mut queries, mut namespaces, mut needs) =
             (StringBuilder::new(), StringBuilder::new(), StringBuilder::new());
         let (mut ignoring, mut sharpers) = (BooleanBuilder::new(), StringBuilder::new());
-        for Wanted { condition, sharper, needs: lines } in found {
+        let (mut all_steps, mut all_remainders) = (StringBuilder::new(), StringBuilder::new());
+        for (Wanted { condition, sharper, needs: lines, .. }, steps, remainder) in found {
+            all_steps.append_option(steps);
+            all_remainders.append_option(remainder);
             needs.append_option(lines.map(|lines| lines.join("\n")));
             queries.append_option(condition.as_ref().map(|condition| &condition.query));
             namespaces.append_option(condition.as_ref().and_then(namespaces_text));
             ignoring.append_value(condition.is_some_and(|condition| condition.ignore_namespaces));
             sharpers.append_option(sharper.as_ref().map(fields_text));
         }
-        let columns: [(&str, ArrayRef, bool); 5] = [
+        let columns: [(&str, ArrayRef, bool); 7] = [
             ("query", Arc::new(queries.finish()), true),
             ("namespaces", Arc::new(namespaces.finish()), true),
             ("ignore_namespaces", Arc::new(ignoring.finish()), false),
             ("sharper", Arc::new(sharpers.finish()), true),
             ("needs", Arc::new(needs.finish()), true),
+            ("steps", Arc::new(all_steps.finish()), true),
+            ("remainder", Arc::new(all_remainders.finish()), true),
         ];
         RecordBatch::try_from_iter_with_nullable(columns).map_err(arrow_error)
     })?;

@@ -23,6 +23,7 @@ mod parsers;
 mod projection;
 mod registration;
 mod relational;
+mod restructuring;
 mod settings;
 mod splitter;
 mod transformations;
@@ -41,6 +42,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<joins::JoinState>()?;
     module.add_class::<projection::Projection>()?;
     module.add_class::<relational::PathSet>()?;
+    module.add_class::<restructuring::Restructuring>()?;
     module.add_class::<splitter::Splitter>()?;
     module.add_function(wrap_pyfunction!(document::decode, module)?)?;
     module.add_function(wrap_pyfunction!(document::container_format, module)?)?;

@@ -1,7 +1,7 @@
 //! Parts of documents: what transformations look at, and documents without the rest.
 //!
 //! A link between sites carries only what somebody behind it needs (ONYX, Diao et al., VLDB 2004, section 4.2.2: early
-//! projection and early restructuring). [`needs`] finds the paths of a transformation, as Marian and Siméon do in
+//! projection). [`needs`] finds the paths of a transformation, as Marian and Siméon do in
 //! "Projecting XML documents" (VLDB 2003). A [`Projection`] holds those of many, and writes documents without the other
 //! nodes. Transformations give the same on the part as on the whole document.
 //!
@@ -24,3 +24,4 @@ mod write;
 
 pub use needs::needs;
 pub use project::Projection;
+pub(crate) use write::{Added, Selection};

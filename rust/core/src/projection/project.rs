@@ -4,7 +4,7 @@
 //! each other set. What begins nowhere inside an element is passed over with it.
 
 use super::routes::{Line, Route, Test, Way};
-use super::write::written;
+use super::write::Selection;
 use crate::document::{Document, NodeId, NodeKind};
 use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
 use crate::xpath::evaluate::{Evaluator, NodeRef};
@@ -85,8 +85,18 @@ impl Projection {
 
     /// The document without what is not needed; `None` if finding that out takes too long.
     pub fn project(&self, document: &Document) -> Option<String> {
-        let kept = Walk::new(self, document).kept()?;
-        Some(written(document, &kept))
+        Some(self.select(document)?.written(&[]))
+    }
+
+    /// The nodes that are needed; `None` if finding that out takes too long.
+    pub(crate) fn select<'d>(&self, document: &'d Document) -> Option<Selection<'d>> {
+        Some(Selection::new(document, Walk::new(self, document).kept()?))
+    }
+
+    /// The same, but all items stay.
+    pub(crate) fn without_conditions(mut self) -> Projection {
+        self.conditions.iter_mut().for_each(Vec::clear);
+        self
     }
 }
 

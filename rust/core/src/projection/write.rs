@@ -2,23 +2,62 @@
 //!
 //! Every element that stays declares the namespaces that it declared before, so that names and copies stay what they were.
 
-use super::project::{NOTHING, WHOLE};
+use super::project::{ALONE, NOTHING, WHOLE};
 use crate::document::{Document, NodeId, NodeKind, own_declarations, push_escaped_attribute, push_escaped_text};
 
-/// Writes the nodes that are kept, and the document element.
-pub(super) fn written(document: &Document, kept: &[u8]) -> String {
-    let root = document.root_element();
+/// An attribute that the document does not have.
+pub(crate) struct Added<'n> {
+    pub(crate) element: NodeId,
+    pub(crate) name: &'n str,
+    pub(crate) value: String,
+}
+
+/// The nodes of a document that are kept.
+pub(crate) struct Selection<'d> {
+    document: &'d Document,
+    kept: Vec<u8>,
+}
+
+impl<'d> Selection<'d> {
+    /// These nodes, with what is in those that are kept whole, and the document element.
+    pub(super) fn new(document: &'d Document, mut kept: Vec<u8>) -> Selection<'d> {
+        let mut id = 1;
+        while id < kept.len() {
+            if kept[id] == WHOLE {
+                let last = document.node(id as NodeId).last as usize;
+                kept[id..=last].fill(WHOLE);
+                id = last;
+            }
+            id += 1;
+        }
+        let root = &mut kept[document.root_element() as usize];
+        *root = (*root).max(ALONE);
+        Selection { document, kept }
+    }
+
+    pub(crate) fn has(&self, id: NodeId) -> bool {
+        self.kept[id as usize] != NOTHING
+    }
+
+    /// As text, with further attributes of elements that are kept, in document order.
+    pub(crate) fn written(&self, added: &[Added<'_>]) -> String {
+        written(self, added)
+    }
+}
+
+fn written(selection: &Selection<'_>, added: &[Added<'_>]) -> String {
+    let (document, mut added) = (selection.document, added.iter().peekable());
     let mut out = Writer { document, text: String::new(), is_tag_open: false, is_after_text: false };
     let mut open: Vec<NodeId> = Vec::new();
-    // The last node inside an element that stays whole, and the last one that was left out.
-    let (mut whole, mut skipped) = (0, None);
+    // The last node that was left out.
+    let mut skipped = None;
     let mut id = 1;
     while (id as usize) < document.len() {
         while let Some(element) = open.pop_if(|element| document.node(*element).last < id) {
             out.end(element);
         }
         let node = document.node(id);
-        if id > whole && kept[id as usize] == NOTHING && id != root {
+        if !selection.has(id) {
             if node.kind != NodeKind::Attribute {
                 skipped = Some(id);
             }
@@ -37,8 +76,9 @@ pub(super) fn written(document: &Document, kept: &[u8]) -> String {
         out.start(id);
         if node.kind == NodeKind::Element {
             open.push(id);
-            if kept[id as usize] == WHOLE {
-                whole = whole.max(node.last);
+            while let Some(attribute) = added.next_if(|attribute| attribute.element == id) {
+                out.text.extend([" ", attribute.name]);
+                out.value(&attribute.value);
             }
         }
         id += 1;

@@ -5,6 +5,7 @@ use super::register::{Given, Language, Refusal, said};
 use crate::index::{Compiled, Compiler};
 use crate::join;
 use crate::projection;
+use crate::restructuring::{Split, split};
 use crate::transform;
 use crate::xpath::ast::{Constant, ExprId, Query, QueryBuilder};
 use crate::xpath::parser::{self, Parser, QueryLimits};
@@ -37,11 +38,14 @@ pub struct Wanted {
     pub sharper: Option<Condition>,
     /// What it needs of a document, as lines of [`projection`]; `None` if that is everything.
     pub needs: Option<Vec<String>>,
+    /// Its steps that other sites may run, if it has `needs`.
+    pub split: Option<Split>,
 }
 
 impl Wanted {
     fn of(condition: Option<Condition>, sharper: Option<Condition>) -> Wanted {
-        Wanted { sharper: sharper.filter(|sharper| Some(sharper) != condition.as_ref()), condition, needs: None }
+        let sharper = sharper.filter(|sharper| Some(sharper) != condition.as_ref());
+        Wanted { sharper, condition, ..Wanted::default() }
     }
 }
 
@@ -93,12 +97,13 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refu
     let mut symbols = Symbols::default();
     let filters = if given.notify_empty { None } else { transform::filters_of(&module, &mut symbols) };
     let needs = projection::needs(&module);
-    let Some(filters) = filters else { return Ok(Wanted { needs, ..Wanted::default() }) };
+    let split = needs.as_ref().and_then(|_| split(&module, limits));
+    let Some(filters) = filters else { return Ok(Wanted { needs, split, ..Wanted::default() }) };
     let filters: Vec<QueryBuilder> =
         filters.into_iter().map(|filter| QueryBuilder { cells: filter.cells, constants: filter.constants }).collect();
     let is_core = filters.iter().all(|filter| weaken::is_core(whole(filter)));
     if let Some(condition) = is_core.then(|| written(&filters, &symbols, limits)).flatten() {
-        return Ok(Wanted { condition: Some(condition), sharper: None, needs });
+        return Ok(Wanted { condition: Some(condition), sharper: None, needs, split });
     }
     let weakened = |target| {
         let each = filters.iter().map(|filter| {
@@ -108,7 +113,7 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refu
         });
         written(&each.collect::<Option<Vec<_>>>()?, &symbols, limits)
     };
-    Ok(Wanted { needs, ..Wanted::of(weakened(Target::Core), weakened(Target::Extended)) })
+    Ok(Wanted { needs, split, ..Wanted::of(weakened(Target::Core), weakened(Target::Extended)) })
 }
 
 /// It needs whole documents: the name of a notification has the places of nodes in their documents.

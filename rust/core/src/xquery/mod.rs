@@ -4,6 +4,7 @@
 pub mod ast;
 pub(crate) mod calls;
 mod constructors;
+pub mod display;
 pub mod error;
 mod expressions;
 pub mod filter;
@@ -15,3 +16,4 @@ pub mod parser;
 mod paths;
 mod prolog;
 mod types;
+mod visit;

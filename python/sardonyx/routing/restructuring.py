@@ -1,0 +1,96 @@
+"""Early restructuring (ONYX, section 4.2.2): which steps of transformations a site runs for those behind a link.
+
+A *step* is a call such as `sum($order/line/price)` that reads only inside the element of a `for` variable. Its value
+travels as an attribute of that element, in the place of what it reads. `rust/core/src/restructuring/` finds and runs
+steps, and says why results stay the same. Transformations that differ only in the constants of `where` have one
+*template*, which is one line of what a link needs.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import NamedTuple
+
+__all__ = ["TEMPLATE", "Step", "Template", "shared_steps", "template_line"]
+
+TEMPLATE = "template "
+"""Begins the line of a template."""
+
+
+class Step(NamedTuple):
+    """A step of a template."""
+
+    name: str
+    """That of its attribute: a hash of `query` and `uris`."""
+    query: str
+    """`for $v0 in PATH return STEP`."""
+    uris: tuple[str, ...]
+    item: str
+    """The line of the elements that get the attribute."""
+    needs: frozenset[str]
+    """The lines that are needed until it has been run."""
+
+    @property
+    def path(self) -> str:
+        """What its `for` clause runs over."""
+        return self.item.replace("?", "")
+
+
+class Template(NamedTuple):
+    """What transformations with the same steps need of documents, without their conditions on items."""
+
+    needs: frozenset[str]
+    """The lines of the transformations themselves."""
+    remainder: frozenset[str]
+    """The lines of their remainder queries, once all steps have been run."""
+    steps: tuple[Step, ...]
+
+    @staticmethod
+    @lru_cache(maxsize=10_000)
+    def read(line: str) -> Template | None:
+        """The template of a line; None if it is none."""
+        try:
+            needs, text = json.loads(line.removeprefix(TEMPLATE))
+            said = json.loads(text)
+            return Template(_lines(needs), _lines(said["needs"]), tuple(map(_step, said["steps"])))
+        except (ValueError, TypeError, KeyError, RecursionError):
+            return None
+
+    def lines(self, done: frozenset[str] = frozenset()) -> frozenset[str]:
+        """What is needed once the steps of these names have been run."""
+        left = [step.needs for step in self.steps if step.name not in done]
+        return self.remainder.union(*left, self.needs if len(left) == len(self.steps) else ())
+
+
+def template_line(needs: Iterable[str], steps: str) -> str:
+    """The line of a routing query with these lines and this value of the column `steps`."""
+    return TEMPLATE + json.dumps([sorted(needs), steps])
+
+
+def shared_steps(templates: Iterable[Template]) -> list[Step]:
+    """For each `for` clause, the steps that all templates have which have any for it. Others wait for a later hop."""
+    shared: dict[str, dict[str, Step]] = {}
+    for template in templates:
+        for path in {step.path for step in template.steps}:
+            own = {step.name: step for step in template.steps if step.path == path}
+            shared[path] = {name: step for name, step in shared.get(path, own).items() if name in own}
+    return sorted(step for steps in shared.values() for step in steps.values())
+
+
+def _step(said: dict[str, object]) -> Step:
+    name, query, item = _texts([said["name"], said["query"], said["item"]])
+    return Step(name, query, _texts(said["uris"]), item, _lines(said["needs"]))
+
+
+def _lines(given: object) -> frozenset[str]:
+    """Without conditions on items, which have a tab: they are lines of the link itself."""
+    return frozenset(line for line in _texts(given) if "\t" not in line)
+
+
+def _texts(given: object) -> tuple[str, ...]:
+    if not isinstance(given, list) or not all(isinstance(text, str) for text in given):
+        raise TypeError("no list of strings")
+    "".join(given).encode()  # JSON can say lone surrogates, which the core does not take
+    return tuple(given)

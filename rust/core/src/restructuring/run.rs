@@ -1,0 +1,104 @@
+//! Steps on a document.
+
+use super::values::{PREFIX, name_of, written};
+use crate::document::{Document, Limits, NodeId, NodeKind, parse_str};
+use crate::library::Item;
+use crate::projection::{Added, Projection, Selection};
+use crate::transform::evaluate::Evaluator;
+use crate::transform::program::Program;
+use crate::xpath::parser::QueryLimits;
+use crate::xpath::symbols::{DocumentSymbols, Symbols};
+use crate::xquery::ast::{Clause, Expr, Slot};
+use crate::xquery::display::Written;
+
+#[derive(Debug)]
+struct Step {
+    name: String,
+    /// The elements, the variable for each, and the value.
+    items: Program,
+    slot: Slot,
+    value: Program,
+}
+
+/// Writes projections with the values of steps.
+#[derive(Debug)]
+pub struct Restructuring {
+    projection: Projection,
+    /// What transformations may look at, whatever their conditions.
+    seen: Projection,
+    steps: Vec<Step>,
+    symbols: Symbols,
+}
+
+impl Restructuring {
+    /// It keeps what `lines` say, and the attributes of earlier steps that `carried` has lines for, and runs these steps,
+    /// each with its name. `None` if something cannot be read within the limits.
+    pub fn new(
+        lines: &[String],
+        carried: &[String],
+        steps: &[(String, Written)],
+        limits: QueryLimits,
+    ) -> Option<Restructuring> {
+        let projection = Projection::new(lines.iter().chain(carried).map(String::as_str))?;
+        let seen = Projection::new(lines.iter().map(String::as_str))?.without_conditions();
+        let mut symbols = Symbols::default();
+        let steps = steps.iter().map(|(name, query)| {
+            let module = query.parse(limits).ok().filter(|_| *name == name_of(query))?;
+            let Expr::Flwor(flwor) = &module.body else { return None };
+            let [Clause::For { slot, position: None, sequence }] = &flwor.clauses[..] else { return None };
+            let [items, value] = [sequence, &flwor.result].map(|expr| Program::new(expr, module.slots, &mut symbols));
+            Some(Step { name: name.clone(), items, slot: *slot, value })
+        });
+        let steps = steps.collect::<Option<_>>()?;
+        Some(Restructuring { projection, seen, steps, symbols })
+    }
+
+    /// The restructured document; `earlier` names the steps that have been run on it.
+    ///
+    /// `None` if a step fails or all cost more than `cost_limit`, if the result is beyond the `limits`, or if a
+    /// transformation could see the attributes of steps, or take one of the document's own for them.
+    pub fn restructure(
+        &self,
+        document: &Document,
+        earlier: &[String],
+        limits: &Limits,
+        cost_limit: u64,
+    ) -> Option<String> {
+        if reserved(document).any(|id| !earlier.iter().any(|name| **name == *document.name(id).local)) {
+            return None;
+        }
+        let selection = self.projection.select(document)?;
+        let text = selection.written(&self.values(document, &selection, cost_limit)?);
+        let result = parse_str(&text, limits).ok()?;
+        let seen = self.seen.select(&result)?;
+        reserved(&result).all(|id| !seen.has(id)).then_some(text)
+    }
+
+    fn values(&self, document: &Document, selection: &Selection<'_>, cost_limit: u64) -> Option<Vec<Added<'_>>> {
+        let symbols = DocumentSymbols::new(document, &self.symbols);
+        let mut evaluator = Evaluator::new(document, &symbols, cost_limit);
+        let mut added = Vec::new();
+        for step in &self.steps {
+            for item in evaluator.value(&step.items, 0).ok()? {
+                let Item::Node(element) = item else { return None };
+                if document.node(element).kind != NodeKind::Element {
+                    return None;
+                }
+                if selection.has(element) {
+                    evaluator.bind(step.slot, element);
+                    let value = written(&evaluator.value(&step.value, 0).ok()?)?;
+                    evaluator.charge_text(value.len()).ok()?;
+                    added.push(Added { element, name: &step.name, value });
+                }
+            }
+        }
+        added.sort_by_key(|added| added.element);
+        Some(added)
+    }
+}
+
+/// The attributes that are named like those of steps.
+fn reserved(document: &Document) -> impl Iterator<Item = NodeId> {
+    (0..document.len() as NodeId)
+        .filter(|id| document.node(*id).kind == NodeKind::Attribute && document.name(*id).local.starts_with(PREFIX))
+}

@@ -1,0 +1,162 @@
+"""Random networks of random transformations with steps tell what one broker would."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
+from sardonyx.routing import Network, parts, router
+from sardonyx.routing.parts import Part
+from tests.property.profiles import SEED, rounds
+from tests.routing.hops import Journey, told_by, travel
+from tests.routing.test_network import links
+from tests.support.generators.pick import Pick, RandomPick
+from tests.support.generators.xquery import Path
+from tests.support.generators.xquery_documents import NAMESPACES, Vocabulary, bib, book, namespaced
+from tests.support.generators.xquery_wide import Wide
+
+SETTINGS = BrokerSettings(threads=1)
+NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
+STEPS = (
+    "count({})", "sum({})", "max({})", "avg({})", "distinct-values({})", "exists({})", "string-length(({})[1])",
+    "substring(string-join({}, ' '), 2, 9)", "contains(({})[last()], 'a')", "min({}/string())",
+)  # fmt: skip
+
+
+class Inside(Wide):
+    """Expressions that start from variables."""
+
+    def document(self) -> Path:
+        return self.scope[0] if self.scope and self.pick.chance(90) else super().document()
+
+
+class Family:
+    """Transformations with one `for` clause, which take their steps from a few."""
+
+    def __init__(self, pick: Pick, vocabulary: Vocabulary) -> None:
+        self.pick, self.wide = pick, Inside(pick, vocabulary)
+        items = self.wide.path(self.wide.document(), self.wide.inner())
+        self.item = Path("$item", items.kind, single=True, exact=items.exact)
+        self.wide.scope.append(self.item)
+        self.clause = f"for $item {pick.of(('', '', '', 'at $at'))} in {items.text}"
+        self.steps = [self.step() for _ in range(3)]
+
+    def step(self) -> str:
+        pick, wide = self.pick, self.wide
+        nodes = wide.nodes(1) if pick.chance(30) else wide.leaf(self.item)[0]
+        return pick.of(STEPS).format(nodes.text) if pick.chance(85) else wide.number(2)
+
+    def query(self) -> str:
+        pick, wide = self.pick, self.wide
+        first, *more = self.steps[: 1 + pick.below(3)]
+        if pick.chance(35):
+            more.append(wide.items(pick.below(3)) if pick.chance(70) else wide.flwr(1))
+        where = f"where {wide.condition(self.item, pick.below(2))}" if pick.chance(75) else ""
+        order = f"order by {pick.of((wide.any_key(1), f'({first})[1] descending'))}" if pick.chance(15) else ""
+        rest = "".join(f"{{{one}}}" for one in more)
+        let, result = pick.of(
+            (
+                ("", f"<r>{{{first}}}{rest}</r>"),
+                ("", f'<r k="{{{first}}}">{rest}</r>'),
+                ("", f"({', '.join([first, *more])})"),
+                (f"let $made := <s>{{{first}}}</s>", f"<r>{{$made}}{rest}</r>"),
+                (f"let $value := {first}", f"<r>{{$value, $value instance of xs:double+}}{rest}</r>"),
+                ("let $inside := $item", f"<r>{{{first.replace('$item', '$inside')}}}{rest}</r>"),
+            )
+        )
+        query = f"{self.clause} {let} {where} {order} return {result}"
+        return f"<all>{{{query}}}</all>" if pick.chance(30) else query
+
+
+def at_any_size(
+    payload: bytes, sites: Iterable[str], needs: tuple[frozenset[str], ...], limits: Limits, came: Part | None = None
+) -> tuple[bytes, str] | None:
+    """`part_of`, but it restructures whenever it can: generated documents are too small for that to pay."""
+    for way in reversed(parts._ways(needs, came and replace(came, sites=frozenset()), limits)):
+        if (part := way.write(payload)) is not None:
+            return part, replace(way.part, sites=frozenset(sites)).header()
+    return None
+
+
+class World:
+    """A network, and a broker for each site that has the same subscriptions."""
+
+    def __init__(self, pick: Pick) -> None:
+        write = pick.of((bib, book, namespaced))
+        self.pick, self.payloads = pick, [write(pick, pick.chance(70)) for _ in range(4)]
+        self.namespaces = NAMESPACES if write is namespaced else {}
+        vocabulary = Vocabulary.of(self.payloads, self.namespaces)
+        self.families = [Family(pick, vocabulary) for _ in range(1 + pick.below(2))]
+        self.network = Network(links(pick), SETTINGS, aggregate=pick.chance(50))
+        self.sites = tuple(self.network.routers)
+        self.one = Broker(SETTINGS)
+
+    def register(self, site: str | None = None) -> None:
+        site = site or self.pick.of(self.sites)
+        name, query = f"{site}{self.pick.below(2)}", self.pick.of(self.families).query()
+        subscription = Subscription(name, query, "xquery", self.namespaces, notify_empty=self.pick.chance(10))
+        self.one.register(subscription)
+        self.network.register(site, subscription)
+
+    def document(self) -> Document:
+        return Document("1", self.pick.of(self.payloads), arrival=NOON)
+
+    def shown(self) -> str:
+        return "\n".join(f"{name}: {self.one[name].query}" for name in self.one)
+
+
+def tally(journey: Journey) -> Counter[str]:
+    found = Counter(told=journey.told.total())
+    for site, origin in journey.origins.items():
+        before, part = journey.part(origin), journey.part(site)
+        found["restructured"] += journey.steps(site) > 0
+        if before is not None and part is not None:
+            found["projected again"] += len(journey.links[site].value) < len(journey.links[origin].value)
+            found["further steps"] += not part.steps <= before.steps
+    return found
+
+
+@rounds(40, 1000)
+def test_as_one_broker(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(router, "part_of", at_any_size)
+    seen: Counter[str] = Counter()
+    for number in range(count):
+        world = World(RandomPick(SEED * 1_000_003 + number))
+        for _ in range(6):
+            world.register()
+            for root in world.sites[:3]:
+                document = world.document()
+                journey = travel(world.network, root, document)
+                assert journey.told == told_by(world.one, [document]), (number, root, document, world.shown())
+                seen += tally(journey)
+    assert seen["restructured"] > 3 * count and seen["projected again"] > count, seen
+    assert seen["further steps"] > count // 10, seen
+
+
+@rounds(15, 500)
+def test_subscriptions_that_change_on_the_way_get_no_wrong_result(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(router, "part_of", at_any_size)
+    seen: Counter[str] = Counter()
+    for number in range(count):
+        world = World(RandomPick(SEED * 1_000_003 + number))
+        for _ in range(5):
+            world.register()
+        for _ in range(6):
+            document, root = world.document(), world.pick.of(world.sites)
+            right = told_by(world.one, [document])
+
+            def change(
+                _: str, world: World = world, document: Document = document, right: Counter[bytes] = right
+            ) -> None:
+                world.register()
+                right |= told_by(world.one, [document])
+
+            journey = travel(world.network, root, document, change)
+            assert journey.told <= right, (number, root, document, world.shown())
+            seen += tally(journey)
+    assert seen["restructured"] > count and seen["told"] > 5 * count, seen
