@@ -37,10 +37,14 @@ def create_app(service: Service) -> FastAPI:
         tasks: list[asyncio.Task[Any]] = []
         if importlib.util.find_spec("sardonyx.service.sources"):
             sources = importlib.import_module("sardonyx.service.sources")
-            reading = asyncio.create_task(sources.run(service))
-            standing_down = asyncio.create_task(service.stood_down.wait())
-            standing_down.add_done_callback(lambda done: done.cancelled() or reading.cancel())
-            tasks += [reading, standing_down]
+            tasks.append(asyncio.create_task(sources.run(service)))
+        if service.site is not None:
+            from sardonyx.service import site  # needs the extra `kafka`
+
+            tasks.append(asyncio.create_task(site.run(service, service.site)))
+        standing_down = asyncio.create_task(service.stood_down.wait())
+        standing_down.add_done_callback(lambda done: done.cancelled() or [task.cancel() for task in tasks])
+        tasks.append(standing_down)
         try:
             yield
         finally:

@@ -24,10 +24,11 @@ from sardonyx.service.channels.sender import Channels
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
+from sardonyx.service.delivery.topics import TopicWriters
 from sardonyx.service.formats.intake import Intake
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.upgrade import adopt_stored
-from sardonyx.service.kafka.cluster import clusters_of
+from sardonyx.service.kafka.cluster import clusters_of, site_of
 from sardonyx.service.notices import Notices
 from sardonyx.service.operations.metrics import Metrics
 from sardonyx.service.publishing import Publisher
@@ -46,6 +47,7 @@ from sardonyx.store.maintenance import retention
 from sardonyx.store.maintenance.counting import count_matches, mark_reported, silent
 from sardonyx.store.maintenance.opening import open_store, start_id_rule
 from sardonyx.store.matching import Matcher, Matches
+from sardonyx.store.outbox import Outbox
 from sardonyx.store.reading import search
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import catch_up
@@ -83,7 +85,11 @@ class Service(Account):
         self.settings = settings or ServiceSettings()
         self.clock = clock or Clock()
         read_key_file(self.settings.data / "key")  # refuses the user's own file before the first write
-        self.clusters = clusters_of(self.settings)
+        self.clusters, self.site = clusters_of(self.settings), site_of(self.settings)
+        self.disconnected: set[object] = set()
+        """The Kafka sources and parts of the site's link that do not work at present."""
+        self.exported_up_to: int | None = None
+        """With a site, the number of the last document that retention may delete."""
         self.channels = Channels(self.settings, partial(item_of, self.account_of))
         self.settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         url, schema = self.settings.store_url, self.settings.schema_name
@@ -128,6 +134,7 @@ class Service(Account):
             self.notices.about_endpoint,
             self.metrics.answered,
             self.channels,
+            TopicWriters(self.clusters, self.identity),
         )
         self.joins = JoinMemory(self.store, self.population.index, self.settings.data / "joins")
         self.joins.restore()
@@ -186,6 +193,8 @@ class Service(Account):
         await asyncio.to_thread(self.claim)
         await asyncio.to_thread(adopt_stored, self.references)
         await asyncio.to_thread(self._save_tenant_joins)
+        if self.site is not None:  # before the first document, since the first cursor is at the end
+            self.exported_up_to = (await asyncio.to_thread(Outbox, self.store)).cursor
         await self.log.start()
         await self.delivery.start()
         self._tasks = [
@@ -381,7 +390,9 @@ class Service(Account):
         gaps: dict[str, int] = {}
         keep_days = {name: stream.keep_days for name, stream in self.settings.streams.items()}
         try:
-            await asyncio.to_thread(retention.delete_old, self.store, keep_days, self.clock.now(), gaps)
+            await asyncio.to_thread(
+                retention.delete_old, self.store, keep_days, self.clock.now(), gaps, self.exported_up_to
+            )
         finally:
             for name in gaps:
                 await self.delivery.change(name)

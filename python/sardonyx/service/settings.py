@@ -228,7 +228,9 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
-    channels: ChannelsByName = Field(default_factory=dict, description="Mail, chat and push services by name.")
+    channels: ChannelsByName = Field(
+        default_factory=dict, description="Mail, chat and push services, and Kafka topics, by name."
+    )
     kafka: ClustersByName = Field(
         default_factory=dict,
         repr=False,
@@ -236,6 +238,10 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     )
     lookups: Mapping[str, LookupSettings] = Field(
         default_factory=dict, description="Reference data by name, which filters read with `sx:lookup`."
+    )
+    site: Path | None = Field(
+        default=None,
+        description="The file of a site. The service then exchanges documents with all sites of its network.",
     )
     result_copies_bytes: int | None = Field(
         default=None,
@@ -254,9 +260,10 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
 
     @model_validator(mode="after")
     def _clusters_exist(self) -> Self:
-        for source in (each for stream in self.streams.values() for each in stream.sources):
-            if source.kafka not in (None, *self.kafka):
-                raise SettingsError(f"source {source.name}: the setting kafka has no cluster {source.kafka!r}")
+        users = {f"source {each.name}": each.kafka for stream in self.streams.values() for each in stream.sources}
+        for user, cluster in (users | {f"channels.{name}": each.kafka for name, each in self.channels.items()}).items():
+            if cluster not in (None, *self.kafka):
+                raise SettingsError(f"{user}: the setting kafka has no cluster {cluster!r}")
         return self
 
     @property

@@ -22,14 +22,18 @@ def router(service: Service) -> APIRouter:
         return PlainTextResponse("ok\n")
 
     @routes.get("/readyz")
-    def readyz() -> Response:
-        """Whether documents can be published: the store answers, and the disk has room."""
+    def readyz(strict: bool = False) -> Response:
+        """Whether documents can be published: the store answers, and the disk has room. `strict`: and Kafka works."""
         try:
             service.check()
         except Exception as error:  # noqa: BLE001  whatever it is, it is not ready
             is_told = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.ESTALE)
             said = error.strerror if isinstance(error, OSError) and is_told else type(error).__name__
             return PlainTextResponse(f"not ready: {said}\n", 503)
+        if service.disconnected:
+            # Publishing and delivery go on, so a load balancer should keep sending requests.
+            said = "a link to Kafka is down; the console's overview has the cause\n"
+            return PlainTextResponse(f"not ready: {said}", 503) if strict else PlainTextResponse(f"ready, but {said}")
         return PlainTextResponse("ready\n")
 
     @routes.get("/metrics")

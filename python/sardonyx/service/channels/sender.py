@@ -11,13 +11,14 @@ from typing import Any
 from sardonyx.errors import SettingsError
 from sardonyx.service.channels.channel import Channel
 from sardonyx.service.channels.messages import Item, Layout, compose
+from sardonyx.service.channels.topics import TopicChannel
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.scope import tenant_of
 
-__all__ = ["ChannelSender", "Channels", "may_receive"]
+__all__ = ["ChannelSender", "Channels", "channels_of", "may_receive"]
 
 _COMPOSING = 2
 """Messages composed at a time; thousands of workers would otherwise fill the thread pool that the database needs."""
@@ -32,6 +33,11 @@ def may_receive(endpoint: Any) -> bool:
     return endpoint.confirmation in (None, "confirmed")
 
 
+def channels_of(settings: ServiceSettings) -> dict[str, Channel | TopicChannel]:
+    """The channels by name. Raises `SettingsError` and `MissingExtraError`."""
+    return {name: (TopicChannel if each.kafka else Channel)(name, each) for name, each in settings.channels.items()}
+
+
 class Channels:
     """The channels of the settings. Making it raises `SettingsError` and `MissingExtraError`."""
 
@@ -43,7 +49,7 @@ class Channels:
         self.port = settings.port
         """The port that the service listens on; the server sets it if it chose one."""
         self._settings = settings
-        self._channels = {name: Channel(name, each) for name, each in settings.channels.items()}
+        self.by_name = channels_of(settings)
 
     @property
     def base_url(self) -> str:
@@ -52,13 +58,20 @@ class Channels:
         host = socket.gethostname() if host in ("0.0.0.0", "::", "") else f"[{host}]" if ":" in host else host  # noqa: S104
         return self._settings.public_url or f"http://{host}:{self.port}"
 
-    def usable_by(self, tenant: str | None) -> list[Channel]:
+    def usable_by(self, tenant: str | None) -> list[Channel | TopicChannel]:
         """The channels that a tenant may use, or the operator."""
-        return [each for each in self._channels.values() if each.allows(tenant)]
+        return [each for each in self.by_name.values() if each.allows(tenant)]
 
     def get(self, name: str, tenant: str | None) -> Channel:
+        """A channel to people. Raises as `find`."""
+        channel = self.find(name, tenant)
+        if isinstance(channel, TopicChannel):
+            raise SettingsError(f"the channel {name!r} is a Kafka topic, and reaches no people")
+        return channel
+
+    def find(self, name: str, tenant: str | None) -> Channel | TopicChannel:
         """A channel. Raises `SettingsError`, alike for one that does not exist and one that is not the tenant's."""
-        channel = self._channels.get(name)
+        channel = self.by_name.get(name)
         if channel is None or not channel.allows(tenant):
             names = ", ".join(each.name for each in self.usable_by(tenant))
             hint = f"there are: {names}" if names else "the operator sets `channels` in the service's settings"

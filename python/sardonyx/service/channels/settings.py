@@ -11,27 +11,33 @@ from urllib.parse import quote
 from pydantic import BeforeValidator, Field
 
 from sardonyx.errors import SettingsError
+from sardonyx.service.kafka.settings import is_topic
 from sardonyx.settings import Settings
 
-__all__ = ["ChannelSettings", "ChannelsByName"]
+__all__ = ["TENANT", "ChannelSettings", "ChannelsByName"]
 
+TENANT = "{tenant}"
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
 
 
 class ChannelSettings(Settings, frozen=True):
-    """A mail server, chat or push service that endpoints can name.
+    """A mail server, chat, push service or Kafka topic that endpoints can name.
 
     >>> "secret" in repr(ChannelSettings(url="ntfys://user:secret@push.example.org/{recipient}"))
     False
     """
 
     url: str = Field(
+        default="",
         repr=False,
         description="An Apprise URL. `{recipient}`, in its path or after `to=`, stands for an endpoint's recipient; "
         "`mailtos://` needs none. `${NAME}` is an environment variable.",
     )
+    kafka: str | None = Field(default=None, description="Instead of `url`: the name of a cluster in `kafka`.")
+    topic: str | None = Field(default=None, description="The Kafka topic. `{tenant}` gives each tenant its own.")
     tenants: tuple[str, ...] | None = Field(
-        default=None, description="The tenants that may use it. `null`: all if it takes a recipient, otherwise none."
+        default=None,
+        description="The tenants that may use it. `null`: all if it has a recipient or `{tenant}`, else none.",
     )
     confirm_all: bool = Field(
         default=False, description="Whether every recipient must confirm, and not only the mail addresses of tenants."
@@ -64,8 +70,13 @@ def _check_shape(channels: object) -> object:
     for name, channel in channels.items():
         if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name):
             raise SettingsError("channels: a name may have letters, digits, '.', '_', '-'")
-        has_url = isinstance(channel, Mapping) and isinstance(channel.get("url"), str)
-        if not has_url and not isinstance(channel, ChannelSettings):
+        given = channel.model_dump(exclude_defaults=True) if isinstance(channel, ChannelSettings) else channel
+        if isinstance(given, Mapping) and ("kafka" in given or "topic" in given):
+            if not isinstance(given.get("kafka"), str) or given.keys() - {"kafka", "topic", "tenants"}:
+                raise SettingsError(f"channels.{name}: a Kafka channel has kafka (a cluster), topic and tenants")
+            if not is_topic(str(given.get("topic") or "").replace(TENANT, "x")):
+                raise SettingsError(f"channels.{name} needs a topic of letters, digits, '.', '_', '-' and {TENANT}")
+        elif not isinstance(given, Mapping) or not isinstance(given.get("url"), str):
             raise SettingsError(f'channels.{name} must be a mapping with a url, such as {{url: "mailtos://..."}}')
     return channels
 

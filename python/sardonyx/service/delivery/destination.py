@@ -13,6 +13,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.account import Host
 from sardonyx.service.channels import consent
+from sardonyx.service.channels.topics import TopicChannel
 from sardonyx.service.delivery.headers import check_headers
 from sardonyx.service.delivery.webhooks import new_secret
 from sardonyx.store.records import EndpointState
@@ -36,7 +37,7 @@ class Destination:
         if self.channel is not None:
             if self.url is not None or self.secret is not None or self.headers:
                 raise SettingsError("an endpoint with a channel has no url, secret or headers")
-            service.channels.get(self.channel, tenant_of(endpoint_id)).check(self.recipient)
+            service.channels.find(self.channel, tenant_of(endpoint_id)).check(self.recipient)
         elif self.url is None or self.recipient is not None:
             raise SettingsError("an endpoint needs either a url, or a channel and its recipient")
         else:
@@ -55,12 +56,15 @@ class Destination:
         if self.channel is None:
             return values | self._signing(service, known) | self._headers(known)
         tenant = tenant_of(endpoint_id)
-        channel = service.channels.get(self.channel, tenant)
+        channel = service.channels.find(self.channel, tenant)
+        values |= {"secret": "", "former_secret": None, "headers": None}
+        if isinstance(channel, TopicChannel):
+            return values
         if is_moved and channel.needs_confirmation(tenant, self.recipient):
             values |= {"confirmation": "unsent", "unsubscribe_token": consent.new_token()}
         if self.recipient and values.get("confirmation", known and known.confirmation) == "unsent":
             consent.check_rate(service, channel, tenant, self.recipient)
-        return values | {"secret": "", "former_secret": None, "headers": None}
+        return values
 
     def _signing(self, service: Host, known: EndpointState | None) -> dict[str, Any]:
         if known is None or known.secret is None:

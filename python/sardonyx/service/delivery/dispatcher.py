@@ -12,10 +12,12 @@ import aiohttp
 from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.channels.sender import Channels, ChannelSender, may_receive
+from sardonyx.service.channels.topics import TopicChannel
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Log
+from sardonyx.service.delivery.topics import TopicSender, TopicWriters
 from sardonyx.service.delivery.webhooks import Answer, Message, Sender
 from sardonyx.service.delivery.worker import Tell, Transport, Worker
 from sardonyx.service.settings import ServiceSettings
@@ -34,7 +36,7 @@ class Dispatcher:
 
     def __init__(
         self, store: Store, log: Log, clock: Clock, settings: ServiceSettings, tell: Tell,
-        on_answer: Callable[[Answer], None], channels: Channels | None = None,
+        on_answer: Callable[[Answer], None], channels: Channels | None = None, topics: TopicWriters | None = None,
     ) -> None:  # fmt: skip
         self._store = store
         self._log = log
@@ -43,6 +45,7 @@ class Dispatcher:
         self._limiter = Limiter(settings.webhooks.concurrency)
         self._tell = tell
         self._channels = channels
+        self._topics = topics or TopicWriters({}, "")
         self._journal = Journal(store, on_answer)
         self._client: aiohttp.ClientSession | None = None
         self._workers: dict[str, asyncio.Task[None]] = {}
@@ -80,6 +83,7 @@ class Dispatcher:
         """Stop all workers; what they were sending is sent again at the next start."""
         client, self._client = self._client, None
         await self._stop_workers()
+        await self._topics.close()
         if client is not None and self._writer is not None:
             await client.close()
             self._journal.close()
@@ -118,6 +122,8 @@ class Dispatcher:
     def _sender(self, row: Any) -> Transport:
         if row.channel is not None:
             assert self._channels is not None
+            if isinstance(channel := self._channels.by_name.get(row.channel), TopicChannel):
+                return TopicSender(self._topics, channel, self._clock, row.endpoint_id)
             return ChannelSender(self._channels, self._clock, row)
         assert self._client is not None
         return Sender(self._client, self._limiter, self._clock, row)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
 from sardonyx.service.delivery.headers import redact
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.system.variables import expand
 
-__all__ = ["Cluster", "clusters_of"]
+if TYPE_CHECKING:
+    from sardonyx.routing.kafka import SiteSettings
+
+__all__ = ["Cluster", "Site", "clusters_of", "site_of"]
 
 _SECRET = re.compile(r"password|secret|passphrase|\.pem$|\.config$")
 
@@ -51,3 +54,23 @@ class Cluster:
 def clusters_of(settings: ServiceSettings) -> dict[str, Cluster]:
     """The clusters of the setting `kafka`. Raises as `Cluster`."""
     return {name: Cluster(f"kafka.{name}", each) for name, each in settings.kafka.items()}
+
+
+class Site(NamedTuple):
+    """The site of a service, and its Kafka."""
+
+    settings: SiteSettings
+    cluster: Cluster
+
+
+def site_of(settings: ServiceSettings) -> Site | None:
+    """The site of the setting `site`. Raises as `Cluster`."""
+    if settings.site is None:
+        return None
+    from sardonyx.routing.kafka import SiteSettings  # slow to import, and rarely needed
+
+    try:
+        site = SiteSettings.read(settings.site)
+    except OSError as error:
+        raise SettingsError(f"site: {settings.site}: {error.strerror}") from None
+    return Site(site, Cluster(f"{settings.site}: clusters.{site.site}", site.clusters[site.site]))

@@ -13,8 +13,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.access.keys import read_key_file
 from sardonyx.service.app import create_app
-from sardonyx.service.channels.channel import Channel
-from sardonyx.service.kafka.cluster import clusters_of
+from sardonyx.service.channels.sender import channels_of
+from sardonyx.service.kafka.cluster import clusters_of, site_of
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
@@ -134,8 +134,8 @@ def _open(
         if stream.profile is not None:
             Profile.load(stream.profile)
     clusters_of(settings)
-    for name, channel in settings.channels.items():
-        Channel(name, channel)
+    site_of(settings)
+    channels_of(settings)
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     if on_wait is not None:
         return stand_by(settings, listening, partial(on_wait, address_of(listening)))

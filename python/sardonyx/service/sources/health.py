@@ -28,8 +28,7 @@ class Health:
         self._memory: Memory | None = None
         self._failures = 0
         self._report_at = 0.0
-        self.is_working = False
-        """Whether the last step succeeded."""
+        service.disconnected.add(self)
 
     async def retrying(self, work: Callable[[], Awaitable[object]]) -> NoReturn:
         """Run `work` until cancelled, and start it again after each error."""
@@ -37,7 +36,8 @@ class Health:
             try:
                 await work()
             except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
-                self.is_working, self._failures = False, self._failures + 1
+                self._service.disconnected.add(self)
+                self._failures += 1
                 reason, pause = self._cluster.explain(error), min(self._failures, _LONGEST_PAUSE_SECONDS)
                 if self._failures.bit_count() == 1:
                     _logger.error("%s: %s; retrying (attempt %d)", self._name, reason, self._failures)
@@ -48,8 +48,9 @@ class Health:
         """Note that a step has worked."""
         if self._failures:
             _logger.warning("%s works again", self._name)
-        was_working, self.is_working, self._failures = self.is_working, True, 0
-        if not was_working or time.monotonic() >= self._report_at:
+        self._failures = 0
+        if self in self._service.disconnected or time.monotonic() >= self._report_at:
+            self._service.disconnected.discard(self)
             await self._report(None, 60)
 
     async def _report(self, error: str | None, next_seconds: float) -> None:

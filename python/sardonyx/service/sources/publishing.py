@@ -13,7 +13,7 @@ from sardonyx.service.service import Service
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.lookup import Lookup
 
-__all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish", "shortened"]
+__all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish"]
 
 _AT_A_TIME = 100
 
@@ -21,18 +21,17 @@ _AT_A_TIME = 100
 def document_of(payload: bytes | str, facts: Facts | None, name: str, stream: str) -> Document:
     """A document with the id and time that it says; without an id it is called `name`."""
     given = name if facts is None or facts.document_id is None else facts.document_id
-    return shortened(Document(given, payload, stream, None if facts is None else facts.timestamp))
+    return _shortened(Document(given, payload, stream, None if facts is None else facts.timestamp))
 
 
-def shortened(document: Document) -> Document:
-    """A document whose id is hashed if the store has no room for it."""
+def _shortened(document: Document) -> Document:
     is_long = len(document.document_id.encode("utf-8", "replace")) > LONGEST_NAME - 20
     return replace(document, document_id=fingerprint(document.document_id)) if is_long else document
 
 
 def documents_of(service: Service, stream: str, payload: bytes | str, name: str) -> list[Document]:
     """The documents that a payload holds for a stream; `name` is the fallback id. Raises `DocumentError`."""
-    return [shortened(each) for each in service.intake.documents(stream, payload, name)]
+    return [_shortened(each) for each in service.intake.documents(stream, payload, name)]
 
 
 def embedded(service: Service, stream: str, entry: bytes | str, name: str) -> list[Document]:

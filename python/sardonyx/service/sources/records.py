@@ -11,7 +11,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.records import Received, arrivals
 from sardonyx.service.formats.identity import Incoming
 from sardonyx.service.service import Service
-from sardonyx.service.sources.publishing import documents_of, shortened
+from sardonyx.service.sources.publishing import documents_of
 from sardonyx.store.documents import refusal
 
 __all__ = ["read_records"]
@@ -31,7 +31,7 @@ def read_records(
         name, moment = given.stream or stream, given.timestamp
         if moment == given.arrival and name in (service.settings.broker.joins.timestamps or {}):
             moment = None  # the record's own time yields to the one in the document
-        document = shortened(Document(given.document_id, given.payload, name, moment))
+        document = Document(given.document_id, given.payload, name, moment)
         if letter := _refusal(service, document, [json.loads(each.value)["error"]["message"] for each in faults]):
             own = Document(place, document.payload, stream) if letter.kind == "invalid_field" else document
             where = f"{topic}, partition {record.partition}, offset {record.offset}"

@@ -44,9 +44,9 @@ def check_sequence(namespace: Namespace, execute: Execute) -> None:
         )
 
 
-def sequence_sql(namespace: Namespace) -> str:
+def sequence_sql(namespace: Namespace, of: str = "notification") -> str:
     """SQL for the sequence of the numbers. A table that was rebuilt, to partition it for example, may not own it."""
-    table, default = (literal(namespace.qualified(name)) for name in ("notification", "notification_number_seq"))
+    table, default = (literal(namespace.qualified(name)) for name in (of, f"{of}_number_seq"))
     return f"coalesce(pg_get_serial_sequence({table}, 'number'), {default})::regclass"
 
 
@@ -57,9 +57,10 @@ class Horizon:
     notifications when the gap was seen. Any other transaction will draw greater numbers, and is not waited for.
     """
 
-    def __init__(self, namespace: Namespace, end: int = 0) -> None:
-        self._table = namespace.qualified("notification")
-        self._select_writers = _WRITERS.format(table=literal(self._table), sequence=sequence_sql(namespace))
+    def __init__(self, namespace: Namespace, end: int = 0, of: str = "notification") -> None:
+        """With `of`, the same for another table with a `number`."""
+        self._of, self._table = of, namespace.qualified(of)
+        self._select_writers = _WRITERS.format(table=literal(self._table), sequence=sequence_sql(namespace, of))
         self._advancing = threading.Lock()
         self._end = self._candidate = end
         self._awaited: dict[str, int | None] = {}
@@ -105,7 +106,8 @@ class Horizon:
         """Log who holds notifications back."""
         names = sorted(f"process {pid}" if pid else "a prepared transaction" for pid in self._awaited.values())
         _log.warning(
-            "notifications are held back until PostgreSQL transactions that inserted into %s end: %s",
+            "%ss are held back until PostgreSQL transactions that inserted into %s end: %s",
+            self._of,
             self._table,
             ", ".join(names),
         )

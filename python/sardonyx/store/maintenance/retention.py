@@ -30,18 +30,20 @@ def delete_dead_letter(store: Store, dead_letter: int) -> None:
         connection.execute(sa.delete(tables.dead_letter).where(_letter.number == dead_letter))
 
 
-def delete_old(store: Store, keep_days: Mapping[str, float | None], now: datetime, gaps: dict[str, int]) -> None:
+def delete_old(
+    store: Store, keep_days: Mapping[str, float | None], now: datetime, gaps: dict[str, int], up_to: int | None = None
+) -> None:
     """Delete documents that are older than their stream keeps them, with their notifications.
 
     Streams that `keep_days` does not name keep everything: the store may have been there before the service.
     Adds to `gaps` the endpoints that had not received some of these, each with the number of the last one; those are
-    there also after an error.
+    there also after an error. Documents after the number `up_to` stay.
     """
     stream: str | None = _next_stream(store, None)
     last, size = last_document(store), _DELETED_AT_A_TIME
     while stream is not None:
         days = keep_days.get(stream, _KEPT_DAYS.get(stream.removeprefix(prefix_in(stream))))
-        while days is not None and (numbers := _old_documents(store, stream, now, days, size)):
+        while days is not None and (numbers := _old_documents(store, stream, now, days, size, up_to)):
             gaps.update(_delete_documents(store, numbers))
             if store.engine.dialect.name != "sqlite":
                 # Nobody takes turns.
@@ -64,7 +66,7 @@ def _next_stream(store: Store, after: str | None) -> str | None:
         return next_stream(connection, after)
 
 
-def _old_documents(store: Store, stream: str, now: datetime, days: float, limit: int) -> list[int]:
+def _old_documents(store: Store, stream: str, now: datetime, days: float, limit: int, up_to: int | None) -> list[int]:
     """The first documents of a stream that are too old, without those whose notifications are not made yet."""
     asked = sa.select(_document.number, _document.received_at).where(
         _document.stream == stream,
@@ -75,7 +77,7 @@ def _old_documents(store: Store, stream: str, now: datetime, days: float, limit:
     before = now - timedelta(days=days)
     with store.reading() as connection:
         rows = connection.execute(asked.order_by(_document.number).limit(limit)).all()
-    return [number for number, received in rows if received < before]
+    return [number for number, received in rows if received < before and (up_to is None or number <= up_to)]
 
 
 def _delete_documents(store: Store, numbers: list[int]) -> Mapping[str, int]:

@@ -1,0 +1,108 @@
+"""`Exporter`: writes what is published to the service to its site's topic `documents`, exactly once."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+
+from sardonyx.model import DeadLetter
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.clients import KafkaException, TopicPartition
+from sardonyx.routing.records import Record
+from sardonyx.service.kafka.cluster import Site
+from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection
+from sardonyx.service.kafka.writer import RecordRefusedError, Writer
+from sardonyx.service.service import Service
+from sardonyx.service.sources.health import Health
+from sardonyx.store.outbox import Outbox, Outgoing
+
+__all__ = ["Exporter"]
+
+_MOST = 500
+_POLL_SECONDS = 0.1
+_TICK = timedelta(microseconds=1)
+
+
+class Exporter:
+    """Follows the stored documents with a cursor.
+
+    Each transaction also commits the cursor as the offset of a group of its own, which tells after a crash whether the
+    last one went through.
+    """
+
+    def __init__(self, service: Service, site: Site, group: str) -> None:
+        self._service, self._group, self._topic = service, group, site.settings.topic("documents")
+        self._connection = Connection(site.cluster)
+        self._writer = Writer(self._connection, group)
+        self._consumer: clients.Consumer | None = None
+        self._last_arrival = datetime.min.replace(tzinfo=UTC)
+
+    async def run(self, health: Health) -> None:
+        """Export until an error is raised."""
+        call, outbox = self._connection.call, await asyncio.to_thread(Outbox, self._service.store)
+        await asyncio.to_thread(outbox.recover, *await call(self._open))
+        size, checked_at = _MOST, time.monotonic()
+        while True:
+            self._service.exported_up_to = outbox.cursor
+            batch = await asyncio.to_thread(outbox.next, size)
+            letter = None
+            if own := [each for each in batch if each.is_own]:
+                try:
+                    await call(self._write, own, batch[-1])
+                except RecordRefusedError as error:
+                    if len(batch) > 1:
+                        size = len(batch) // 2
+                        continue
+                    letter = DeadLetter(
+                        "limit", f"it did not reach other sites, since {self._topic} refuses it: {error}"
+                    )
+                checked_at, size = time.monotonic(), min(2 * size, _MOST)
+            elif time.monotonic() - checked_at > CHECK_SECONDS:
+                await call(self._connection.describe, self._topic)
+                checked_at = time.monotonic()
+            if batch:
+                await asyncio.to_thread(outbox.advance, batch[-1].number, letter)
+            await health.succeeded()
+            if len(batch) < size:
+                await asyncio.sleep(_POLL_SECONDS)
+
+    async def close(self) -> None:
+        """Disconnect."""
+        await self._connection.close(self._disconnect)
+
+    def _open(self) -> tuple[int, str]:
+        """End what an earlier writer has left open; returns the cursor that Kafka has, and its mark."""
+        self._disconnect()
+        self._writer.open(self._topic)
+        self._consumer = clients.consumer(self._connection.cluster.config, self._group)
+        (place,) = self._consumer.committed([TopicPartition(self._topic, 0)], clients.WAIT_S)
+        if place.error:
+            raise KafkaException(place.error)
+        return place.offset, place.metadata or ""
+
+    def _write(self, documents: Sequence[Outgoing], last: Outgoing) -> None:
+        consumer, cursor = self._consumer, [TopicPartition(self._topic, 0, last.number, last.mark)]
+        assert consumer is not None
+        records = [self._record(each) for each in documents]
+        self._writer.write(records, lambda producer: clients.commit_with(producer, consumer, cursor))
+
+    def _record(self, outgoing: Outgoing) -> Record:
+        document = outgoing.document
+        moment = document.timestamp
+        if moment is None and document.stream not in (self._service.settings.broker.joins.timestamps or {}):
+            assert document.arrival is not None
+            # Documents of one request share their arrival, and FOLLOWED BY needs a strictly later time.
+            is_close = timedelta() <= self._last_arrival - document.arrival < timedelta(seconds=1)
+            moment = self._last_arrival = self._last_arrival + _TICK if is_close else document.arrival
+        headers = {"stream": document.stream, "timestamp": moment and moment.isoformat()}
+        assert isinstance(document.payload, bytes)
+        said = [(name, text.encode()) for name, text in headers.items() if text]
+        return Record(self._topic, document.document_id.encode(), document.payload, said)
+
+    def _disconnect(self) -> None:
+        self._writer.close()
+        consumer, self._consumer = self._consumer, None
+        if consumer is not None:
+            consumer.close()

@@ -1,0 +1,101 @@
+"""`Registrar`: keeps the service's registrations at its site equal to what it wants."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Sequence
+
+from sardonyx.model import Subscription
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.registrations import register, unregister
+from sardonyx.service.kafka.cluster import Site
+from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection
+from sardonyx.service.service import Service
+from sardonyx.service.site.wanted import Wanted
+from sardonyx.service.sources.health import Health
+
+__all__ = ["Registrar"]
+
+_AT_A_TIME = 10_000
+_POLL_SECONDS = 0.2
+_READ_SECONDS = 600.0
+_logger = logging.getLogger("sardonyx")
+
+
+class Registrar:
+    """Compares store and topic, so no crash or outage can lose a change. It touches only ids with its own prefix."""
+
+    def __init__(self, service: Service, site: Site, group: str) -> None:
+        self._settings, self._group = site.settings, group
+        self._connection = Connection(site.cluster)
+        self._topic, self._prefix = site.settings.topic("registrations"), f"service:{service.identity}:"
+        self._wanted = Wanted(service, self._prefix)
+        self._consumer: clients.Consumer | None = None
+        self._topic_id, self._offset = "", clients.OFFSET_BEGINNING
+        self._registered: set[str] = set()
+
+    async def run(self, health: Health) -> None:
+        """Follow the subscriptions until an error is raised."""
+        wanted, call, check_at = self._wanted, self._connection.call, 0.0
+        await call(self._disconnect)
+        while True:
+            changed = await asyncio.to_thread(wanted.follow)
+            if time.monotonic() >= check_at:
+                changed |= await call(self._read, seconds=_READ_SECONDS)
+                check_at = time.monotonic() + CHECK_SECONDS
+            new = [name for name in changed if name in wanted and name not in self._registered]
+            old = [name for name in changed if name not in wanted and name in self._registered]
+            # New ones first: a changed subscription misses no document that both of its queries match.
+            for start in range(0, len(new), _AT_A_TIME):
+                names = new[start : start + _AT_A_TIME]
+                await call(self._register, await asyncio.to_thread(list, map(wanted.candidates, names)))
+            for start in range(0, len(old), _AT_A_TIME):
+                await call(self._unregister, old[start : start + _AT_A_TIME])
+            await health.succeeded()
+            await asyncio.sleep(_POLL_SECONDS)
+
+    async def close(self) -> None:
+        """Disconnect. The registrations stay, so that documents wait in `matched`."""
+        await self._connection.close(self._disconnect)
+
+    def _read(self) -> set[str]:
+        """Read the topic to its end; returns the ids that may differ from what is wanted."""
+        changed: set[str] = set()
+        topic_id = self._connection.describe(self._topic).topic_id
+        if self._consumer is None or topic_id != self._topic_id:
+            self._disconnect()
+            self._consumer = clients.reader(self._connection.cluster.config, self._group)
+            self._topic_id, self._offset, self._registered = topic_id, clients.OFFSET_BEGINNING, set()
+            changed.update(self._wanted)
+        prefix = f"subscription/{self._prefix}".encode()
+        for message in clients.read_on(self._consumer, self._topic, 0, self._offset):
+            self._offset = clients.place_of(message)[2] + 1
+            if (key := message.key() or b"").startswith(prefix):
+                changed.add(name := key.decode(errors="replace").removeprefix("subscription/"))
+                (self._registered.discard if message.value() is None else self._registered.add)(name)
+        self._consumer.unassign()
+        return changed
+
+    def _register(self, candidates: Sequence[Sequence[Subscription]]) -> None:
+        self._connection.describe(self._topic)
+        remaining = {each[0].subscription_id: each for each in candidates}
+        names = set(remaining)
+        while remaining:
+            refused = register(self._settings, [each[0] for each in remaining.values()]).refused
+            if refused:
+                _logger.warning("the site refuses %d filters, and gets wider ones: %s", len(refused), refused[0])
+            wider = {name: remaining[name][1:] for name in (str(letter.subscription_id) for letter in refused)}
+            remaining = {name: each for name, each in wider.items() if each}
+        self._registered |= names
+
+    def _unregister(self, names: Sequence[str]) -> None:
+        self._connection.describe(self._topic)
+        unregister(self._settings, names)
+        self._registered.difference_update(names)
+
+    def _disconnect(self) -> None:
+        consumer, self._consumer = self._consumer, None
+        if consumer is not None:
+            consumer.close()

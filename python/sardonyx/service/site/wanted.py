@@ -1,0 +1,98 @@
+"""`Wanted`: the distinct filters that take every document which some subscription of the service needs."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+import pyarrow as pa
+
+from sardonyx.model import Subscription
+from sardonyx.routing.interests import EVERYTHING, conditions
+from sardonyx.service.service import Service
+from sardonyx.store import outbox
+from sardonyx.store.interests import read_active
+from sardonyx.subscriptions import tabular
+from sardonyx.subscriptions.lookups import weakened
+
+__all__ = ["Wanted"]
+
+_FIELDS = ("query", "namespaces", "ignore_namespaces", "stream", "sharper")
+
+
+class Wanted:
+    """Follows the store. An id is a hash of its filter, so it names no subscriber. For one thread at a time."""
+
+    def __init__(self, service: Service, prefix: str) -> None:
+        self._service, self._prefix = service, prefix
+        self._version: int | None = None
+        self._by_subscription: dict[str, str] = {}
+        self._by_profile: dict[str, str] = {}
+        self._users: Counter[str] = Counter()
+        self._filters: dict[str, str] = {}
+        self._changed: set[str] = set()
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._filters
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._filters)
+
+    def follow(self) -> set[str]:
+        """Apply what has changed in the store; returns the ids that may have come or gone."""
+        if (store := self._service.store).version != self._version:
+            with store.reading() as connection, read_active(connection, self._version or 0) as changes:
+                for name in changes.removed:
+                    self._release(self._by_subscription.pop(name, None))
+                for table in changes.registered:
+                    self._replace(self._by_subscription, weakened(table))
+            while self._by_profile:
+                self._release(self._by_profile.popitem()[1])
+            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._service, changes.area_streams))))
+            self._version = changes.version
+        changed, self._changed = self._changed, set()
+        return changed
+
+    def candidates(self, name: str) -> list[Subscription]:
+        """Three filters for an id, each to stand in where the site refuses the one before."""
+        row = {"subscription_id": name, **json.loads(self._filters[name])}
+        sharper = json.loads(row.pop("sharper") or "{}")
+        exact = [
+            tabular.subscription_of(each | {"namespaces": json.loads(each["namespaces"] or "null")})
+            for each in (row | sharper, row)
+        ]
+        return [*exact, Subscription(name, EVERYTHING, stream=row["stream"])]
+
+    def _replace(self, owners: dict[str, str], subscriptions: pa.Table) -> None:
+        for row in conditions(subscriptions).to_pylist():
+            self._release(owners.pop(row["subscription_id"], None))
+            if outbox.is_shared(row["stream"]):
+                text = json.dumps({field: row[field] for field in _FIELDS})
+                name = self._prefix + hashlib.blake2b(text.encode(), digest_size=12).hexdigest()
+                owners[row["subscription_id"]], self._filters[name] = name, text
+                self._users[name] += 1
+                self._changed.add(name)
+
+    def _release(self, name: str | None) -> None:
+        if name is not None:
+            self._users[name] -= 1
+            if not self._users[name]:
+                del self._users[name], self._filters[name]
+                self._changed.add(name)
+
+
+def _for_profiles(service: Service, area_streams: Sequence[str | None]) -> Iterator[Subscription]:
+    """Filters for what may concern subscribers without matching: updates, cancellations and envelopes."""
+    for stream, settings in service.settings.streams.items():
+        if (profile := service.profile(stream)) is None:
+            continue
+        is_followed = service.references.are_followed(stream)
+        queries = [*profile.document.references] if is_followed else []
+        if is_followed and {stream, None}.intersection(area_streams):
+            queries = [EVERYTHING]  # an update without an area has that of its alert, which must be here
+        elif is_followed or settings.unwrap:
+            queries += [f"/*[local-name() = '{each.root}']" for each in profile.envelopes]
+        for query in queries:
+            yield Subscription(f"{stream} {query}", query, namespaces=profile.prefixes("xpath"), stream=stream)

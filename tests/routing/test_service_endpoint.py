@@ -1,0 +1,94 @@
+"""Endpoints of the service that write to Kafka topics."""
+
+from __future__ import annotations
+
+import json
+import os
+import uuid
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fastapi.testclient import TestClient
+
+from sardonyx.errors import SettingsError
+from sardonyx.service.delivery import worker
+from tests.routing.service_acls import service_acls
+from tests.service.conftest import client_of, make
+from tests.support.kafka_admin import Administrator, until
+from tests.support.servers.kafka import Line
+
+
+def tenant(client: TestClient, name: str) -> dict[str, str]:
+    client.put(f"/v1/tenants/{name}", json={"streams": ["shop"]}).raise_for_status()
+    made = client.post("/v1/keys", json={"name": name, "tenant": name, "scopes": ["subscribe"]}).json()
+    return {"Authorization": f"Bearer {made['key']}"}
+
+
+def test_notifications_reach_only_the_configured_topics_in_order(
+    tmp_path: Path, cluster: tuple[str, Line], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "_REFUSALS", 1)
+    admin, name = Administrator(cluster[0]), uuid.uuid4().hex
+    user = admin.new_user()
+    for topic in (name, f"{name}.acme"):
+        admin.grant(service_acls(user["sasl.username"], "a channel", TOPIC=topic))
+    admin.create(name, partitions=3, config={"max.message.bytes": "5000"})
+    channels = {"bus": {"kafka": "main", "topic": name}, "own": {"kafka": "main", "topic": name + ".{tenant}"}}
+    service = make(tmp_path, kafka={"main": user}, channels=channels)
+
+    def values(topic: str) -> list[dict[str, Any]]:
+        return [json.loads(each.value() or b"") for each in admin.read(topic)]
+
+    with client_of(service) as client:
+        acme = tenant(client, "acme")
+        assert client.get("/v1/channels", headers=acme).json() == [{"name": "own", "takes_recipient": False}]
+        for refused in (
+            {"channel": "bus"},
+            {"channel": "own", "recipient": "other"},
+            {"url": f"kafka://{cluster[0]}/t"},
+        ):
+            assert client.put("/v1/endpoints/out", json=refused, headers=acme).status_code == 422
+        for channel, headers in (("bus", {}), ("own", acme)):
+            client.put("/v1/endpoints/out", json={"channel": channel}, headers=headers).raise_for_status()
+            client.put("/v1/subscriptions/all", json={"query": "/a", "endpoint": "out"}, headers=headers)
+        names = [f"d{number}" for number in range(20)]
+        for each in names:
+            text = os.urandom(7000).hex() if each == "d5" else "two\nlines"
+            client.put(f"/v1/streams/shop/documents/{each}", content=f"<a>{text}</a>").raise_for_status()
+
+        until(lambda: client.get("/v1/endpoints/out").json()["waiting"] == 0, "the operator's notifications")
+        assert [each["document_id"] for each in values(name)] == [each for each in names if each != "d5"]
+        assert values(name)[0]["payload"] == "<a>two\nlines</a>"
+        (letter,) = service.dead_letters()
+        assert (letter.document_id, letter.endpoint) == ("d5", "out")
+        assert "Kafka refuses it" in letter.message
+
+        # The tenant's topic is missing: nothing is acknowledged, and the tenant learns nothing of the cluster.
+        until(lambda: client.get("/v1/endpoints/out", headers=acme).json()["attempts"] > 0, "the failure")
+        assert client.get("/v1/endpoints/out", headers=acme).json()["waiting"] == 20
+        assert "operator's log" in client.post("/v1/endpoints/out/test", headers=acme).text
+        admin.create(f"{name}.acme")
+        client.post("/v1/endpoints/out/resume", json={}, headers=acme).raise_for_status()
+        until(lambda: client.get("/v1/endpoints/out", headers=acme).json()["waiting"] == 0, "the tenant's")
+        assert [(each["subscription_id"], each["document_id"]) for each in values(f"{name}.acme")] == [
+            ("all", each) for each in names
+        ]
+        client.post("/v1/endpoints/out/test", headers=acme).raise_for_status()
+        until(lambda: admin.read(f"{name}.acme")[-1].headers() == [("type", b"test")], "the test")
+
+
+@pytest.mark.parametrize(
+    ("channel", "said"),
+    [
+        ({"kafka": "other", "topic": "t"}, "channels.bus: the setting kafka has no cluster 'other'"),
+        ({"kafka": "main", "topic": "{recipient}"}, "needs a topic"),
+        ({"kafka": "main"}, "needs a topic"),
+        ({"topic": "t"}, "a Kafka channel has kafka"),
+        ({"kafka": "main", "topic": "t", "url": "ntfy://s3cret@host/a"}, "a Kafka channel has kafka"),
+    ],
+)
+def test_wrong_channels_are_refused(tmp_path: Path, channel: dict[str, str], said: str) -> None:
+    with pytest.raises(SettingsError, match=said) as caught:
+        make(tmp_path, kafka={"main": {"bootstrap.servers": ""}}, channels={"bus": channel})
+    assert "s3cret" not in str(caught.value)

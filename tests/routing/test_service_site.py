@@ -1,0 +1,150 @@
+"""What a service writes to the topics of its site; no worker runs."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import ExitStack
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Document, Subscription
+from sardonyx.errors import SettingsError
+from sardonyx.routing.kafka.registrations import unregister
+from sardonyx.service.kafka import connection, reader
+from sardonyx.service.site import exporting, registering
+from sardonyx.store.outbox import Outbox
+from tests.routing.kafka_sites import Sites, until
+from tests.routing.service_sites import registered, site_file
+from tests.service.conftest import client_of, database, server  # noqa: F401  fixtures
+from tests.service.conftest import make as make_service
+from tests.support.servers.kafka import Line
+
+JOIN = "shop//order->o[sku->a] FOLLOWED BY{a = b, 1 h} shop//shipment->s[sku->b] PUBLISH pairs"
+
+
+@pytest.fixture(autouse=True)
+def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(connection, "CHECK_SECONDS", 1.0)
+    for module in (reader, exporting, registering):
+        monkeypatch.setattr(module, "CHECK_SECONDS", 0.2)
+
+
+def test_registrations_follow_the_store_through_restarts_and_outages(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    servers, line = cluster
+    sites = Sites(tmp_path, servers, [("a", "a")])
+    sites.register("a", ("by-hand", "/mine"), ("service:another:1", "/theirs"))
+    file = site_file(sites, "a", line.settings)
+
+    def wait_for(*queries: str) -> None:
+        expected = sorted(["/mine", "/theirs", *queries])
+        until(lambda: sorted(each["query"] for each in registered(sites, "a").values()) == expected, str(expected))
+
+    service = make_service(tmp_path, site=file)
+    with line.open(), client_of(service) as client:
+        client.put("/v1/tenants/acme", json={"streams": ["shop"]}).raise_for_status()
+        acme = service.account("acme")
+        assert acme is not None
+        for account in (service, acme):
+            account.register(Subscription("same", "/a", stream="shop"))
+        acme.register(Subscription("join", JOIN, language="xscl"))
+        acme.register(Subscription("derived", "/*", stream="pairs"))
+        service.register(Subscription("told", "/notice", stream="notices"))
+        service.register(Subscription("slow", "/slow"), delay=timedelta(hours=1))
+        service.register(Subscription("modern", "/m[ends-with(b, 'c')]", language="xpath3"))
+        service.register(Subscription("costly", "/costly"))
+        join, modern = "//order[sku] or //shipment[sku]", '/m[ends-with(b, "c")]'
+        wait_for("/a", join, "/slow", modern, "/costly")
+        assert "acme" not in str(registered(sites, "a"))
+
+        service.suspend({"costly": "too costly"}, None)
+        service.unregister("same")  # the tenant still needs it
+        wait_for("/a", join, "/slow", modern)
+        unregister(
+            sites.settings["a"], [name for name, each in registered(sites, "a").items() if each["query"] == "/a"]
+        )
+        wait_for("/a", join, "/slow", modern)
+        until(lambda: client.get("/readyz?strict=true").status_code == 200, "readiness")
+
+    service = make_service(tmp_path, site=file)
+    service.unregister("modern")
+    with ExitStack() as opened, client_of(service) as client:
+        until(lambda: client.get("/").text.count("Kafka does not respond") == 3, "the overview")
+        assert client.get("/readyz").text.startswith("ready, but a link to Kafka is down")
+        assert client.get("/readyz?strict=true").status_code == 503
+        client.delete("/v1/tenants/acme").raise_for_status()
+        service.register(Subscription("slow", "/changed"))
+        opened.enter_context(line.open())
+        wait_for("/changed")
+
+
+@pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+def test_documents_leave_once_and_received_ones_never(
+    tmp_path: Path,
+    cluster: tuple[str, Line],
+    monkeypatch: pytest.MonkeyPatch,
+    request: pytest.FixtureRequest,
+    kind: str,
+) -> None:
+    make = partial(make_service, store=request.getfixturevalue("database") if kind == "postgresql" else None)
+    sites = Sites(tmp_path, cluster[0], [("a", "a")])
+    admin, topic, file = sites.admin, sites.settings["a"].topic, site_file(sites, "a")
+    admin.configure(topic("documents"), {"max.message.bytes": "20000"})
+    admin.send(topic("matched"), [("for-others", "<a/>")])
+    with client_of(make(tmp_path)) as client:
+        client.put("/v1/streams/shop/documents/earlier", content="<a/>").raise_for_status()
+
+    def sent() -> list[str]:
+        return [(each.key() or b"").decode() for each in sites.records("a", "documents")]
+
+    def crash(*_given: object) -> None:
+        raise OSError("between the commits of Kafka and the store")
+
+    service = make(tmp_path, site=file)
+    with monkeypatch.context() as patched, client_of(service) as client:
+        patched.setattr(Outbox, "advance", crash)
+        client.put("/v1/streams/shop/documents/first", content="<a/>").raise_for_status()
+        until(lambda: any("between the commits" in (each.error or "") for each in service.sources()), "the crash")
+        until(lambda: len(service.disconnected) == 1, "the offsets in matched")
+
+    service = make(tmp_path, site=file)
+    admin.send(topic("matched"), [("first", "<a/>"), ("remote", "<a/>")], headers={"stream": "shop"})
+    with client_of(service) as client:
+        until(lambda: service.document_number("shop", "remote"), "the received document")
+        assert client.portal is not None
+        client.portal.call(service.accept, [Document("n", "<notice/>", each) for each in ("notices", "@acme:notices")])
+        payloads = {"second": "<a/>", "huge": f"<a>{os.urandom(40_000).hex()}</a>", "third": "<a/>"}
+        client.portal.call(service.publish_many, [Document(*each, "shop") for each in payloads.items()])
+        until(lambda: "third" in sent(), "the last document")
+        assert sent() == ["first", "second", "third"]
+        times = [dict(each.headers() or ())["timestamp"] for each in sites.records("a", "documents")]
+        assert times == sorted(set(times))
+        (letter,) = service.dead_letters()
+        assert letter.document_id == "huge"
+        assert "did not reach other sites" in letter.message
+        assert {each.document_id for each in service.documents()} == {"earlier", "first", "remote", "n", *payloads}
+
+
+def test_retention_keeps_what_is_not_exported(tmp_path: Path, refusing_address: str) -> None:
+    file = tmp_path / "site.yaml"
+    file.write_text(f"{{site: a, clusters: {{a: {{bootstrap.servers: '{refusing_address}'}}}}}}")
+
+    async def left(name: str, **settings: object) -> list[str]:
+        service = make_service(tmp_path, streams={"shop": {"keep_days": 1e-12}}, **settings)
+        await service.start()
+        await service.publish(Document(name, "<a/>", "shop"))
+        await service.tidy()
+        found = [each.document_id for each in service.documents()]
+        await service.close()
+        return found
+
+    assert asyncio.run(left("waits", site=file)) == ["waits"]
+    assert asyncio.run(left("alone")) == []
+
+
+def test_a_missing_file_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(SettingsError, match=r"site: .*nowhere.yaml: No such file"):
+        make_service(tmp_path, site=tmp_path / "nowhere.yaml")
