@@ -6,7 +6,10 @@ import gzip
 import random
 import statistics
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any
 from xml.parsers import expat
 
 import pyarrow as pa
@@ -14,8 +17,9 @@ import pyarrow as pa
 from benchmarks.data import alerts, nitf_documents, random_paths
 from benchmarks.measure import Figure, in_turns_ms, median_ratio
 from benchmarks.population import bare_parse
-from sardonyx import Broker
-from sardonyx.routing import Partitions
+from sardonyx import Broker, BrokerSettings, Document
+from sardonyx.routing import Interests, Partitions, Router, Sites
+from sardonyx.routing.records import Arrival, Received, Record, arrivals
 
 __all__ = ["run"]
 
@@ -139,15 +143,71 @@ def _formats(_full: bool) -> Iterator[Figure]:
                 yield Figure(f"wire formats, {kind}", f"{name}, {what}", 1e6 * took, "µs/document")
 
 
-def _processor_seconds(work: Callable[[bytes], bytes], messages: Sequence[bytes]) -> float:
+def _processor_seconds(work: Callable[[Any], object], messages: Sequence[object]) -> float:
     began = time.process_time()
     for message in messages:
         work(message)
     return time.process_time() - began
 
 
+def _order_batch(draw: random.Random, number: int) -> Document:
+    """Ten orders of 5 to 40 lines, with a note."""
+
+    def line() -> str:
+        sku, price = draw.randrange(100_000), draw.randrange(100, 10_000) / 100
+        return f"<line><sku>K{sku}</sku><name>article {sku}</name><price>{price}</price></line>"
+
+    def order() -> str:
+        lines = "".join(line() for _ in range(draw.randrange(5, 41)))
+        note = " ".join(f"word{draw.randrange(1000)}" for _ in range(100))
+        return f"<order customer='{draw.randrange(2000)}'>{lines}<note>{note}</note></order>"
+
+    return Document(str(number), f"<orders>{''.join(order() for _ in range(10))}</orders>".encode())
+
+
+def _early_transformation(_full: bool) -> Iterator[Figure]:
+    """Section 4.2.2: bytes on a link and on the two behind it, whose sites have 500 customers each."""
+    draw, links = random.Random(4), [("source", "hub"), ("hub", "east"), ("hub", "west")]
+    documents = [Arrival(_order_batch(draw, number)) for number in range(200)]
+    total = "count($o/line), sum($o/line/price)"
+    results = {"east": total, "west": f"{total}, substring($o/note, 1, 40)"}
+    interests = []
+    for first, (site, result) in enumerate(results.items()):
+        customers = [str(number) for number in range(first, 2000, 4)]
+        queries = [f"for $o in /orders/order where $o/@customer = '{n}' return <r>{{{result}}}</r>" for n in customers]
+        table = pa.table({"subscription_id": customers, "query": queries, "language": ["xquery"] * len(queries)})
+        interests.append(Interests.of(site, 1, table))
+
+    def routing(without: list[str]) -> Callable[[list[Arrival]], list[Record]]:
+        source, hub = (Router(site, Sites(links), Broker(BrokerSettings(threads=1))) for site in ("source", "hub"))
+        for news in (*interests, Interests("hub", 1, interests[0].queries.slice(0, 0))):
+            for router in (source, hub):
+                router.learn(replace(news, queries=news.queries.drop_columns(without)))
+
+        def route(published: list[Arrival]) -> list[Record]:
+            sent = source.route(published)
+            onward = hub.route(arrivals((Received(*one[1:], 0, 0, None, "source") for one in sent), "hub", {})[0])
+            return [record for record in sent + onward if record.topic != "link.source"]
+
+        return route
+
+    name = "early transformation, 1,000 subscriptions to orders"
+    forms = {"whole": ["needs", "sharper", "steps"], "projected": ["steps"], "restructured": []}
+    works = [routing(without) for without in forms.values()]
+    rounds = [[_processor_seconds(work, [documents]) for work in works] for _ in range(5)]
+    times = list(zip(*rounds, strict=True))
+    for form, work, took in zip(forms, works, times, strict=True):
+        sizes: Counter[str] = Counter()
+        for record in work(documents):
+            sizes[record.topic] += len(record.value) + len(dict(record.headers).get("parts", b""))
+        for link, size in sorted(sizes.items()):
+            yield Figure(name, f"{form}, {link}", size / len(documents), "bytes/document")
+        yield Figure(name, f"{form}, CPU time against whole", median_ratio(took, times[0]), "times")
+
+
 def run(full: bool) -> Iterator[Figure]:
-    """Links, partitions and formats."""
+    """Links, partitions, early transformation and formats."""
     yield from _links(full)
     yield from _partitions(full)
+    yield from _early_transformation(full)
     yield from _formats(full)

@@ -202,3 +202,18 @@ def test_too_many_templates_leave_their_steps_to_later_hops(monkeypatch: pytest.
     monkeypatch.setattr(parts, "_MOST_TEMPLATES", 1)
     journey = compared({"oslo": [of(1)], "rome": [of(2, "count($o/line)")]}, aggregate=False)
     assert [journey.steps(site) for site in ("london", "oslo", "rome")] == [0, 2, 1]
+
+
+def test_explain_says_what_links_carry() -> None:
+    network = Network([("paris", "london"), ("paris", "oslo"), ("paris", "rome")], aggregate=True)
+    network.register("london", Subscription("s", of(2, "count($o/line)"), language="xquery"))
+    network.register("oslo", Subscription("s", of(2, "$o/name"), language="xquery"))
+    network.register("rome", "s", "/orders")
+    said, journey = network.routers["paris"].explain(orders()), travel(network, "paris", orders())
+    assert sorted((one.link, one.form, one.steps) for one in said) == [
+        ("london", "restructured", ("for $v0 in /orders/order return count($v0/line)",)),
+        ("oslo", "projected", ()),
+        ("rome", "whole", ()),
+    ]
+    sent = {site: len(one.value) + len(dict(one.headers).get("parts", b"")) for site, one in journey.links.items()}
+    assert {one.link: one.size_bytes for one in said} == sent

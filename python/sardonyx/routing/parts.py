@@ -14,7 +14,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import pyarrow as pa
 
@@ -22,7 +22,7 @@ from sardonyx import _core
 from sardonyx.routing.restructuring import TEMPLATE, Step, Template, shared_steps, template_line
 from sardonyx.settings import Limits
 
-__all__ = ["IN_PARTS", "LINK", "Part", "lines_of", "needed", "needs_of", "part_of", "read_needs"]
+__all__ = ["IN_PARTS", "LINK", "Cargo", "Part", "lines_of", "needed", "needs_of", "part_of", "read_needs"]
 
 IN_PARTS = "\t"
 """Ends the name of a target whose queries need only parts of documents."""
@@ -122,6 +122,29 @@ class Part:
     def has(self, line: str) -> bool:
         """Whether it has all that a line asks for."""
         return _token(line) in self.needs or (_CONDITION in line and _token(_ALL_ITEMS) in self.needs)
+
+
+class Cargo(NamedTuple):
+    """What a link carries of a document."""
+
+    link: str
+    """The neighbour."""
+    form: Literal["whole", "projected", "restructured"]
+    """Whether it is the document, some of its nodes, or some of its nodes and the values of steps."""
+    size_bytes: int
+    """With the header `parts`, before compression."""
+    steps: tuple[str, ...] = ()
+    """The steps that have been run, as queries."""
+
+    @classmethod
+    def of(cls, link: str, payload: bytes, part: tuple[bytes, str] | None, needs: Iterable[frozenset[str]]) -> Cargo:
+        """Of a document, and the part and header that were made of it for these needs."""
+        if part is None:
+            return cls(link, "whole", len(payload))
+        names = Part.read(part[1]).steps
+        templates = filter(None, (Template.read(line) for line in needed(needs) if line.startswith(TEMPLATE)))
+        steps = {step.query for template in templates for step in template.steps if step.name in names}
+        return cls(link, "restructured" if names else "projected", sum(map(len, part)), tuple(sorted(steps)))
 
 
 @lru_cache(maxsize=100_000)

@@ -13,7 +13,7 @@ from sardonyx.generations import clean, publish_generation
 from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.answers import answers
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
-from sardonyx.routing.parts import LINK, Part, part_of
+from sardonyx.routing.parts import LINK, Cargo, Part, part_of
 from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, dead_letter, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
@@ -146,6 +146,22 @@ class Router:
     def interested(self, documents: Iterable[Document]) -> list[set[str]]:
         """For each document the other sites that want it; `reasons` says why."""
         return [set(sites) for sites in self.reasons(documents)]
+
+    def explain(self, document: Document) -> list[Cargo]:
+        """What each link would carry of a document that is published here; its payload is bytes. Nothing changes.
+
+        >>> paris = Router("paris", Sites([("paris", "london")]), Broker())
+        >>> paris.explain(Document("1", b"<alert/>"))
+        [Cargo(link='london', form='whole', size_bytes=8, steps=())]
+        """
+        payload, limits = document.payload, self.broker.settings.limits
+        if not isinstance(payload, bytes):
+            raise TypeError(f"links carry bytes, and the payload of this document is {type(payload).__name__}")
+        found = []
+        for hop in self.table.hops(self.site, self.table.match([document])[0]):
+            part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits)
+            found.append(Cargo.of(hop.neighbour, payload, part, hop.needs or ()))
+        return found
 
     def route(self, arrivals: Sequence[Arrival]) -> list[Record]:
         """The records that documents lead to. Those of each link and subscription keep the order of `arrivals`.
