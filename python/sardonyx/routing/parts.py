@@ -14,7 +14,7 @@ from base64 import b64encode
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import pyarrow as pa
 
@@ -106,11 +106,12 @@ class Part:
     @classmethod
     def read(cls, text: str) -> Part:
         """Of the header's text. Raises `ValueError` if that is no such header."""
-        match json.loads(text):
-            case {"sites": list(sites), "needs": str(needs), **more}:
-                steps = more.get("steps", [])
-                are_texts = isinstance(steps, list) and all(isinstance(name, str) for name in (*sites, *steps))
-                if are_texts and "".join(steps).isascii():
+        said: Any = json.loads(text)
+        if isinstance(said, dict):
+            said.setdefault("steps", [])
+        match said:
+            case {"sites": list(sites), "needs": str(needs), "steps": list(steps)}:
+                if all(isinstance(name, str) for name in (*sites, *steps)) and "".join(steps).isascii():
                     return cls(frozenset(sites), _tokens(needs), frozenset(steps))
         raise ValueError("it must be a JSON object with sites and needs")
 
