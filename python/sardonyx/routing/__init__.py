@@ -8,12 +8,14 @@ and a `Network` runs them in one process.
 from sardonyx.routing.interests import Change, Interests
 from sardonyx.routing.network import Delivery, Network
 from sardonyx.routing.partitions import Partitions
+from sardonyx.routing.parts import Cargo
 from sardonyx.routing.records import Arrival, Record
 from sardonyx.routing.router import Router
 from sardonyx.routing.sites import Sites
 
 __all__ = [
     "Arrival",
+    "Cargo",
     "Change",
     "Delivery",
     "Interests",
