@@ -184,7 +184,17 @@ def _announcing(change: Any) -> tuple[Journey, Broker]:
     return travel(network, "paris", orders()), one
 
 
-@pytest.mark.parametrize("steps", ["", "[]", '{"needs": 1, "steps": []}', '{"needs": ["\\ud800"], "steps": []}'])
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "",
+        "[]",
+        '{"needs": 1, "steps": []}',
+        '{"needs": ["/\\ud800"], "steps": []}',
+        '{"needs": ["all items"], "steps": []}',
+        '{"needs": [], "steps": [{"name": "n", "query": "1", "uris": [], "item": "/a?\\tfalse()", "needs": []}]}',
+    ],
+)
 def test_unreadable_steps_mean_the_whole_document(steps: str) -> None:
     journey, one = _announcing(lambda _: steps)
     assert journey.links["london"].value == orders().payload

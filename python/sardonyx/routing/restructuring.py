@@ -81,12 +81,17 @@ def shared_steps(templates: Iterable[Template]) -> list[Step]:
 
 def _step(said: dict[str, object]) -> Step:
     name, query, item = _texts([said["name"], said["query"], said["item"]])
+    if _lines([item]) != {item}:
+        raise ValueError("a condition in the place of an item")
     return Step(name, query, _texts(said["uris"]), item, _lines(said["needs"]))
 
 
 def _lines(given: object) -> frozenset[str]:
     """Without conditions on items, which have a tab: they are lines of the link itself."""
-    return frozenset(line for line in _texts(given) if "\t" not in line)
+    lines = _texts(given)
+    if not all(line.startswith("/") for line in lines):
+        raise ValueError("a line that is no path")
+    return frozenset(line for line in lines if "\t" not in line)
 
 
 def _texts(given: object) -> tuple[str, ...]:
