@@ -7,7 +7,10 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
+from click.testing import CliRunner
+
 from sardonyx import Broker, Subscription
+from sardonyx.cli import main
 from sardonyx.routing.kafka.worker import Worker
 from tests.routing.hops import told_by
 from tests.routing.kafka_sites import Sites, until
@@ -37,6 +40,11 @@ def test_steps_run_at_two_hops(cluster: tuple[str, kafka.Line], tmp_path: Path) 
         until(lambda: steps_at(workers["a"]) == [2] and steps_at(workers["b"]) == [3], "the sites know the steps")
         sites.publish("a", documents)
         until(lambda: told().total() == 6, "five notifications and a dead letter")
+    assert isinstance(payload := documents[0].payload, bytes)
+    (tmp_path / "orders.xml").write_bytes(payload)
+    said = CliRunner().invoke(main, ["route", "explain", str(sites.files["a"]), str(tmp_path / "orders.xml")]).output
+    assert f"The link to {sites.prefix}b carries it restructured" in said
+    assert "step: for $v0 in /orders/order return sum($v0/line/price)" in said
     assert told() == told_by(one, documents)
     for site, to, steps in (("a", "b", [2, 0, 2]), ("b", "c", [3, 0, 3])):
         carried = sites.records(site, f"link.{sites.prefix}{to}")

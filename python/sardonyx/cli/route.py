@@ -307,7 +307,8 @@ def explain(
 ) -> None:
     """Show who wants a DOCUMENT that is published at a site, and on which links it leaves.
 
-    Nothing is sent. The exit code is 1 if nobody wants it.
+    Without --json, it also says whether a link carries it whole, projected or restructured. Nothing is sent.
+    The exit code is 1 if nobody wants it.
 
     \b
     Examples:
@@ -315,9 +316,11 @@ def explain(
     """
     with opened(file) as settings:
         from sardonyx.routing.kafka import status as reading
+        from sardonyx.routing.kafka.cargo import cargo
 
         given = read_one(document, stream, FileReader.of(record, None, settings.limits))
         takers = reading.explain(settings, given)
+        carried = [] if as_json else cargo(settings, given)
     table = Table("link", "site", "subscription", "query")
     for taker in takers:
         if as_json:
@@ -328,6 +331,10 @@ def explain(
             table.add_row(*map(_cell, (taker.link, taker.site, taker.subscription_id, taker.query)))
     if not as_json:
         common.console().print(table)
+    for link, form, size_bytes, steps in carried:
+        click.echo(f"The link to {link} carries it {form}, in {size_bytes:,} bytes.")
+        for step in steps:
+            click.echo(f"  step: {printable(step)}")
     context.exit(codes.FOUND if takers else codes.NOTHING)
 
 
