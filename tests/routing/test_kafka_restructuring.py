@@ -40,7 +40,8 @@ def test_steps_run_at_two_hops(cluster: tuple[str, kafka.Line], tmp_path: Path) 
         until(lambda: steps_at(workers["a"]) == [2] and steps_at(workers["b"]) == [3], "the sites know the steps")
         sites.publish("a", documents)
         until(lambda: told().total() == 6, "five notifications and a dead letter")
-    assert isinstance(payload := documents[0].payload, bytes)
+    payload = documents[0].payload
+    assert isinstance(payload, bytes)
     (tmp_path / "orders.xml").write_bytes(payload)
     said = CliRunner().invoke(main, ["route", "explain", str(sites.files["a"]), str(tmp_path / "orders.xml")]).output
     assert f"The link to {sites.prefix}b carries it restructured" in said
