@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from itertools import groupby
+from typing import NamedTuple
 
 import pyarrow as pa
 
@@ -17,7 +17,16 @@ from sardonyx.inputs.payloads import arrivals_us
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
-__all__ = ["JOIN_ERRORS", "JoinSession", "Joined", "from_microseconds", "payloads_of", "to_microseconds"]
+__all__ = [
+    "JOIN_ERRORS",
+    "Arrived",
+    "JoinSession",
+    "Joined",
+    "Reception",
+    "from_microseconds",
+    "payloads_of",
+    "to_microseconds",
+]
 
 
 def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
@@ -33,8 +42,7 @@ def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
         start = end
 
 
-@dataclass(frozen=True, slots=True)
-class Joined:
+class Joined(NamedTuple):
     """What documents joined with."""
 
     notifications: tuple[Notification, ...]
@@ -51,13 +59,38 @@ class Joined:
     """The subscriptions of the moment in which they were joined."""
 
 
-class JoinSession:
-    """The state of the joins of one broker: what was published and may still join."""
+class Arrived(NamedTuple):
+    """Documents with their arrival, as the columns that the core takes. Any number of sessions may join them."""
 
-    def __init__(self, settings: JoinSettings, cost_limit: int) -> None:
-        """An empty state."""
+    documents: Sequence[Document]
+    columns: tuple[pa.Array, pa.Array, pa.Array, pa.Array, pa.Array | None]
+    """Payloads, ids, timestamps, streams and texts."""
+    arrivals_us: list[int]
+    now: datetime
+    """The `Document.arrival` of those that have none."""
+    now_us: pa.Array | int
+
+    def slice(self, start: int, end: int) -> Arrived:
+        """Some consecutive documents; no payload is copied."""
+        if start == 0 and end >= len(self.documents):
+            return self
+        (payloads, ids, times, streams, texts), rows = self.columns, end - start
+        columns = (
+            payloads.slice(start, rows),
+            ids.slice(start, rows),
+            times.slice(start, rows),
+            streams.slice(start, rows),
+            None if texts is None else texts.slice(start, rows),
+        )
+        now_us = self.now_us if isinstance(self.now_us, int) else self.now_us.slice(start, rows)
+        return Arrived(self.documents[start:end], columns, self.arrivals_us[start:end], self.now, now_us)
+
+
+class Reception:
+    """Gives documents their time of arrival, and a timestamp if they need one. For one thread."""
+
+    def __init__(self, settings: JoinSettings) -> None:
         self._settings = settings
-        self.state = _core.JoinState(cost_limit=cost_limit, **settings.for_core())
         self._ahead_us = microseconds(settings.ahead)
         self._arrival = 0
 
@@ -75,6 +108,25 @@ class JoinSession:
         says_itself = document.stream is not None and document.stream in (self._settings.timestamps or {})
         return None if says_itself else arrival
 
+    def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
+        """Convert documents, whose ids must be Unicode; those without an arrival arrive `now`."""
+        arrivals = [self._arrives(d) for d in documents]
+        payloads, texts = payloads_of(documents)
+        ids = pa.array([d.document_id for d in documents], pa.string())
+        times = pa.array(list(map(self._timestamp, documents, arrivals)), pa.int64())
+        streams = pa.array([d.stream for d in documents], pa.string())
+        now_us = arrivals_us([d.arrival for d in documents], now)
+        return Arrived(documents, (payloads, ids, times, streams, texts), arrivals, now, now_us)
+
+
+class JoinSession:
+    """The state of the joins of one broker: what was published and may still join."""
+
+    def __init__(self, settings: JoinSettings, cost_limit: int) -> None:
+        """An empty state."""
+        self.state = _core.JoinState(cost_limit=cost_limit, **settings.for_core())
+        self._reception = Reception(settings)
+
     def publish(
         self, index: _core.Index, documents: Sequence[Document], together: bool, threads: int, now: datetime
     ) -> Joined:
@@ -84,39 +136,33 @@ class JoinSession:
         """
         letters = [DeadLetter.of(_unnamed(d)) for d in documents if not is_unicode(d.document_id)]
         documents = [d for d in documents if is_unicode(d.document_id)] if letters else documents
-        arrivals = [self._arrives(d) for d in documents]
-        payloads, texts = payloads_of(documents)
-        said = self.state.publish(
-            index,
-            payloads,
-            pa.array([d.document_id for d in documents], pa.string()),
-            pa.array(map(self._timestamp, documents, arrivals), pa.int64()),
-            pa.array([d.stream for d in documents], pa.string()),
-            texts,
-            together,
-            threads,
-            arrivals,
-            arrivals_us([d.arrival for d in documents], now),
-        )
-        derived = [
+        joined = self.join(index, self._reception.receive(documents, now), together, threads)
+        return joined._replace(dead_letters=(*letters, *joined.dead_letters)) if letters else joined
+
+    def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
+        """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
+        said = self.state.publish(index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us)
+        documents, derived, errors = arrived.documents, said["derived"], said["errors"]
+        rows = derived.to_pylist() if derived.num_rows else ()
+        made = [
             Document(
                 row["document_id"],
                 row["payload"],
                 row["stream"],
                 from_microseconds(row["timestamp_us"]),
-                arrival=documents[row["document"]].arrival or now,
+                arrival=documents[row["document"]].arrival or arrived.now,
             )
-            for row in said["derived"].to_pylist()
+            for row in rows
         ]
-        letters += [
+        letters = [
             DeadLetter(document_id=documents[error.pop("document")].document_id, **error)
-            for error in said["errors"].to_pylist()
+            for error in (errors.to_pylist() if errors.num_rows else ())
             if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
         ]
         return Joined(
             tuple(_notifications(said["notifications"])),
-            tuple(derived),
-            tuple(said["derived"]["document"].to_pylist()),
+            tuple(made),
+            tuple([row["document"] for row in rows]),
             tuple(letters),
             said["repetitions"],
             said["view"],

@@ -6,14 +6,13 @@ import logging
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from typing import Any
 
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.joins.session import JoinSession, sharing
+from sardonyx.joins.session import Arrived, JoinSession, sharing
 from sardonyx.model import Document
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
@@ -119,10 +118,15 @@ class JoinEngine:
         most = max(ranks.values(), default=None)
         return [name for name, rank in ranks.items() if rank == most]
 
-    def publish(self, documents: Sequence[Document]) -> Matches:
-        """Join documents, and match what the joins publish. What is wrong with a document itself is not reported."""
+    def publish(self, arrived: Arrived) -> Matches | None:
+        """Join documents, and match what the joins publish; None if nothing comes of it.
+
+        What is wrong with a document itself is not reported.
+        """
         broker = self._broker
-        joined = self._session.publish(broker.index, documents, False, 1, datetime.now(UTC))
+        joined = self._session.join(broker.index, arrived)
+        if not (joined.notifications or joined.dead_letters or joined.derived):
+            return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
         for shares, start, end in sharing(joined.origins):
             some = joined.derived[start:end]

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import islice
+from datetime import UTC, datetime
+from itertools import islice, product
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
+from sardonyx.joins.session import Arrived, Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.engine import JoinEngine
@@ -32,6 +34,8 @@ __all__ = ["TenantJoins"]
 
 _AT_A_TIME = 32
 """Documents that a tenant's joins get before one of them can be suspended."""
+_CONVERTED_BYTES = 2**20
+"""Payloads are converted once there are so many bytes: a document is copied for each group that gets it."""
 _REPLAYED = 50
 _GROUP_TENANTS, _GROUP_BYTES = 200, 16 * 2**20
 """Snapshots in one transaction."""
@@ -48,6 +52,7 @@ class TenantJoins:
         self._tenants, self._store, settings = tenants, store, tenants.settings
         self._patterns = Broker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
+        self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, JoinEngine] = {}
         self._unsaved: set[str] = set()
         self._unmeasured: set[str] = set()
@@ -144,19 +149,44 @@ class TenantJoins:
             self._engines[prefix].patterns[name].matched_bytes += len(documents[at].payload or b"")
         return {prefix: sorted(positions) for prefix, positions in sorted(found.items())}
 
+    def _convert(
+        self, documents: Sequence[Document], routes: Mapping[str, Sequence[int]]
+    ) -> Iterator[tuple[list[str], Arrived]]:
+        """The prefixes of tenants that get the same documents, with exactly those.
+
+        Converting to Arrow costs mostly per call, so many tenants' documents are converted together and sliced.
+        """
+        groups: dict[tuple[int, ...], list[str]] = {}
+        for prefix, positions in routes.items():
+            groups.setdefault(tuple(positions), []).append(prefix)
+        now, size = datetime.now(UTC), 0
+        rows: list[Document] = []
+        spans: list[tuple[list[str], int, int]] = []
+        for count, (group, prefixes) in enumerate(groups.items(), 1):
+            spans.append((prefixes, len(rows), len(rows) + len(group)))
+            rows += [documents[at] for at in group]
+            size += sum(len(documents[at].payload or b"") for at in group)
+            if size >= _CONVERTED_BYTES or count == len(groups):
+                arrived = self._reception.receive(rows, now)
+                yield from ((who, arrived.slice(start, end)) for who, start, end in spans)
+                rows, spans, size = [], [], 0
+
     def publish(self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]) -> Matches:
         """Join new documents; `commit` or `repair` must follow. `withhold` is that of `FairMatcher`."""
         found = Matches()
-        for prefix, positions in self._route(documents).items() if self._engines and documents else ():
-            engine, own = self._engines[prefix], [documents[at] for at in positions]
-            for start in range(0, len(own), _AT_A_TIME):
+        if not (self._engines and documents):
+            return found
+        for prefixes, own in self._convert(documents, self._route(documents)):
+            parts = [own.slice(start, start + _AT_A_TIME) for start in range(0, len(own.documents), _AT_A_TIME)]
+            for prefix, part in product(prefixes, parts):
                 self._uncommitted.add(prefix)
-                matches = engine.publish(own[start : start + _AT_A_TIME])
-                engine.mark_earlier(matches, own)
-                due: dict[str, str] = {}
-                matches.letters = [self._strike(engine, each, due) for each in matches.letters]
-                withhold(due)
-                found.extend(matches)
+                engine = self._engines[prefix]
+                if (matches := engine.publish(part)) is not None:
+                    engine.mark_earlier(matches, own.documents)
+                    due: dict[str, str] = {}
+                    matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+                    withhold(due)
+                    found.extend(matches)
         return found
 
     def withhold(self, subscription_ids: Iterable[str]) -> None:
@@ -212,9 +242,15 @@ class TenantJoins:
         streams = {stream for prefix in after for stream in self._engines[prefix].tenant.streams}
         stored = history.documents_after(self._store, min(after.values()), streams)
         while some := list(islice(stored, _REPLAYED)):
-            for prefix, positions in self._route([document for _, document in some]).items():
-                if prefix in after and (new := [some[at][1] for at in positions if some[at][0] > after[prefix]]):
-                    self._engines[prefix].publish(new)
+            documents = [document for _, document in some]
+            routes = {
+                prefix: new
+                for prefix, positions in self._route(documents).items()
+                if prefix in after and (new := [at for at in positions if some[at][0] > after[prefix]])
+            }
+            for prefixes, own in self._convert(documents, routes):
+                for prefix in prefixes:
+                    self._engines[prefix].publish(own)
                     self._unsaved.add(prefix)
             self._covered = max(self._covered, some[-1][0])
 
