@@ -143,7 +143,9 @@ class JoinSession:
         """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
         said = self.state.publish(index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us)
         documents, derived, errors = arrived.documents, said["derived"], said["errors"]
-        rows = derived.to_pylist() if derived.num_rows else ()
+        if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
+            return Joined((), (), (), (), said["repetitions"], said["view"])
+        rows = derived.to_pylist()
         made = [
             Document(
                 row["document_id"],
@@ -156,13 +158,13 @@ class JoinSession:
         ]
         letters = [
             DeadLetter(document_id=documents[error.pop("document")].document_id, **error)
-            for error in (errors.to_pylist() if errors.num_rows else ())
+            for error in errors.to_pylist()
             if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
         ]
         return Joined(
             tuple(_notifications(said["notifications"])),
             tuple(made),
-            tuple([row["document"] for row in rows]),
+            tuple(row["document"] for row in rows),
             tuple(letters),
             said["repetitions"],
             said["view"],

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -140,14 +141,22 @@ class TenantJoins:
 
     def _route(self, documents: Sequence[Document]) -> dict[str, list[int]]:
         """By prefix, the positions of the documents that a tenant's joins may have a use for."""
-        matches = self._match_patterns([replace(each, document_id=str(at)) for at, each in enumerate(documents)])
-        pairs = [(int(at), name) for at, names in matches.ids.items() for name in names]
-        pairs += [(int(each.document_id or 0), name) for each in matches.letters if (name := each.subscription_id)]
-        found: dict[str, set[int]] = {}
-        for at, name in pairs:
-            found.setdefault(prefix := prefix_in(name), set()).add(at)
-            self._engines[prefix].patterns[name].matched_bytes += len(documents[at].payload or b"")
-        return {prefix: sorted(positions) for prefix, positions in sorted(found.items())}
+        places = {each.document_id: at for at, each in enumerate(documents)}
+        if len(places) < len(documents):  # replayed documents of different streams
+            return self._route([replace(each, document_id=str(at)) for at, each in enumerate(documents)])
+        matches, by_pattern = self._match_patterns(documents), defaultdict[str, list[int]](list)
+        for document_id, names in matches.ids.items():
+            at = places[document_id]
+            for name in names:
+                by_pattern[name].append(at)
+        for letter in matches.letters:
+            if letter.subscription_id:
+                by_pattern[letter.subscription_id].append(places[str(letter.document_id)])
+        sizes, found = [len(each.payload or b"") for each in documents], defaultdict[str, set[int]](set)
+        for name, positions in by_pattern.items():
+            found[prefix := prefix_in(name)].update(positions)
+            self._engines[prefix].patterns[name].matched_bytes += sum(map(sizes.__getitem__, positions))
+        return {prefix: sorted(found[prefix]) for prefix in sorted(found)}
 
     def _convert(
         self, documents: Sequence[Document], routes: Mapping[str, Sequence[int]]
