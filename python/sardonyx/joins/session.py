@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import groupby
 from typing import NamedTuple
@@ -42,7 +43,8 @@ def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
         start = end
 
 
-class Joined(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Joined:
     """What documents joined with."""
 
     notifications: tuple[Notification, ...]
@@ -137,7 +139,7 @@ class JoinSession:
         letters = [DeadLetter.of(_unnamed(d)) for d in documents if not is_unicode(d.document_id)]
         documents = [d for d in documents if is_unicode(d.document_id)] if letters else documents
         joined = self.join(index, self._reception.receive(documents, now), together, threads)
-        return joined._replace(dead_letters=(*letters, *joined.dead_letters)) if letters else joined
+        return replace(joined, dead_letters=(*letters, *joined.dead_letters)) if letters else joined
 
     def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
         """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
