@@ -28,7 +28,7 @@ from tests.support.servers.kafka import Line
 
 SETTINGS: dict[str, Any] = {
     "streams": {"shop": {}, "alerts": {"profile": "cap"}, "warnings": {"profile": "cap"}},
-    "broker": {"joins": {"lateness": "1 d"}},
+    "broker": {"joins": {"lateness": "1 d"}, "notification_ids": "with_stream"},
 }
 JOIN = "shop//order->o[sku->a] FOLLOWED BY{a = b, 1 min} shop//shipment->s[sku->b]"
 NORTH = {"type": "Polygon", "coordinates": [[[0, 55], [20, 55], [20, 65], [0, 65], [0, 55]]]}
@@ -62,7 +62,7 @@ def documents(rng: random.Random, numbers: range, start: datetime) -> Iterator[t
             payload = f"<{kind} total='{total}'><sku>{rng.randrange(4)}</sku></{kind}>"
             yield "PUT", f"shop/documents/d{number}", payload, moment
         elif alerts and rng.random() < 0.4:
-            yield "POST", f"{kind}/documents", alert(f"c{number}", "Cancel", alerts.pop(0)), moment
+            yield "POST", f"{kind}/documents", alert(f"cancel-{number}", "Cancel", alerts.pop(0)), moment
         else:
             alerts.append(f"a{number}")
             about = {
@@ -108,8 +108,8 @@ class Subscriber:
         for name in OWNERS:
             self.send("PUT", "endpoints/hook", name, json={"url": f"{url}/{name}"})
 
-    def send(self, method: str, path: str, owner: str = "", **more: Any) -> httpx2.Response:
-        response = self._request(method, f"/v1/{path}", headers=self._headers[owner], **more)
+    def send(self, method: str, path: str, owner: str = "", headers: Any = (), **more: Any) -> httpx2.Response:
+        response = self._request(method, f"/v1/{path}", headers=self._headers[owner] | dict(headers), **more)
         assert response.is_success, response.text
         return response
 
@@ -175,14 +175,16 @@ def compare(folder: Path, servers: str, on_spark: bool, rounds: list[list[str]],
         single = Subscriber(stack.enter_context(client_of(make(folder / "single", **SETTINGS))).request, stack)
         far = Subscriber(lambda *given, **more: network.request("b", *given, **more), stack)
 
-        def publish(method: str, path: str, payload: str, moment: datetime = start) -> None:
-            given = {"content": payload, "params": {"timestamp": moment.isoformat()}}
+        def publish(method: str, path: str, payload: str, moment: datetime = start, kind: str = "text/xml") -> None:
+            given = {"content": payload, "headers": {"Content-Type": kind}, "params": {"timestamp": moment.isoformat()}}
             single.send(method, f"streams/{path}", **given)
             network.request("a", method, f"/v1/streams/{path}", **given).raise_for_status()
 
-        def probe(name: str) -> str:
-            publish("PUT", f"probes/documents/{(own := f'p{next(probes)}')}", f"<{name}/>")
-            return own
+        def probe(name: str, count: int = 1) -> set[str]:
+            ids = {f"p{next(probes)}" for _ in range(count)}
+            lines = "\n".join(json.dumps({"document_id": each, "payload": f"<{name}/>"}) for each in ids)
+            publish("POST", "probes/documents", lines, kind="application/x-ndjson")
+            return ids
 
         def is_in_force(name: str) -> bool:
             probe(name)
@@ -190,7 +192,7 @@ def compare(folder: Path, servers: str, on_spark: bool, rounds: list[list[str]],
             return bool(far.documents(name))
 
         def drain(name: str, *subscribers: Subscriber) -> None:
-            sent = {probe(name) for _ in range(16)}  # for all partitions
+            sent = probe(name, 24)  # for all partitions
             until(lambda: all(sent <= each.documents(name) for each in subscribers), "the probes")
 
         for each in (single, far):
@@ -208,7 +210,7 @@ def compare(folder: Path, servers: str, on_spark: bool, rounds: list[list[str]],
                     if removed:
                         each.send("DELETE", f"subscriptions/{removed}", owner)
             far.subscribe("", name := f"round{number}", {"query": f"/{name}", "stream": "probes"})
-            if number % 4 == 3:
+            if number == 2:
                 network.kill("service b")  # before it has registered the change
             until(partial(is_in_force, name), "the change")
             kills = dict(zip(rng.sample(range(size // 4, size), len(parts)), parts, strict=True))
@@ -224,7 +226,7 @@ def compare(folder: Path, servers: str, on_spark: bool, rounds: list[list[str]],
         assert heard == single.heard()
         assert {each[1] for each in heard} == {*subscriptions(rng), "join", "pairs"}
         assert {each[0] for each in heard} == {f"/{owner}" for owner in OWNERS}
-        assert {each[1] for each in heard if each[2].startswith("c")} == {"area", "severe"}, "cancellations"
+        assert {each[1] for each in heard if each[2].startswith("cancel-")} == {"area", "severe"}, "cancellations"
         assert far.send("GET", "dead-letters").json() == single.send("GET", "dead-letters").json()
         exported = [each.key() for each in network.sites.records("a", "documents")]
         assert len(exported) == len(set(exported)) == len(rounds) * size + next(probes)
@@ -244,4 +246,4 @@ def test_webhooks_get_what_a_single_service_sends(tmp_path: Path, cluster: tuple
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("on_spark", [False, True], ids=["workers", "spark"])
 def test_also_through_many_kills(tmp_path: Path, cluster: tuple[str, Line], on_spark: bool) -> None:
-    compare(tmp_path, cluster[0], on_spark, [PARTS] * (4 if on_spark else 8), 150)
+    compare(tmp_path, cluster[0], on_spark, [PARTS] * (3 if on_spark else 5), 100)

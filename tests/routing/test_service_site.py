@@ -81,7 +81,7 @@ def test_registrations_follow_the_store_through_restarts_and_outages(tmp_path: P
         wait_for("/changed")
 
 
-@pytest.mark.parametrize("kind", ["sqlite", "postgresql"])
+@pytest.mark.parametrize("kind", ["sqlite", pytest.param("postgresql", marks=pytest.mark.soak)])
 def test_documents_leave_once_and_received_ones_never(
     tmp_path: Path,
     cluster: tuple[str, Line],

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 
@@ -140,7 +140,7 @@ def _get(connection: sa.Connection, kind: str, item: str) -> str | None:
 def _put(connection: sa.Connection, kind: str, marks: Sequence[tuple[str, str, str]]) -> None:
     """Set marks, each given after its stream and item."""
     rows = [{"source_id": kind, "stream": stream, "item": item, "mark": mark} for stream, item, mark in marks]
-    key = {name: sa.bindparam(name) for name in ("source_id", "stream", "item")}
+    key: dict[str, Any] = {name: sa.bindparam(name) for name in ("source_id", "stream", "item")}
     connection.execute(sa.delete(tables.source_item).filter_by(**key), rows)
     connection.execute(sa.insert(tables.source_item), rows)
 

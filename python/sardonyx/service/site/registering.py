@@ -7,7 +7,6 @@ import logging
 import time
 from collections.abc import Sequence
 
-from sardonyx.model import Subscription
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.service.kafka.cluster import Site
@@ -49,8 +48,7 @@ class Registrar:
             old = [name for name in changed if name not in wanted and name in self._registered]
             # New ones first: a changed subscription misses no document that both of its queries match.
             for start in range(0, len(new), _AT_A_TIME):
-                names = new[start : start + _AT_A_TIME]
-                await call(self._register, await asyncio.to_thread(list, map(wanted.candidates, names)))
+                await call(self._register, new[start : start + _AT_A_TIME])
             for start in range(0, len(old), _AT_A_TIME):
                 await call(self._unregister, old[start : start + _AT_A_TIME])
             await health.succeeded()
@@ -78,17 +76,16 @@ class Registrar:
         self._consumer.unassign()
         return changed
 
-    def _register(self, candidates: Sequence[Sequence[Subscription]]) -> None:
+    def _register(self, names: Sequence[str]) -> None:
+        remaining = {name: self._wanted.candidates(name) for name in names}
         self._connection.describe(self._topic)
-        remaining = {each[0].subscription_id: each for each in candidates}
-        names = set(remaining)
         while remaining:
             refused = register(self._settings, [each[0] for each in remaining.values()]).refused
             if refused:
                 _logger.warning("the site refuses %d filters, and gets wider ones: %s", len(refused), refused[0])
             wider = {name: remaining[name][1:] for name in (str(letter.subscription_id) for letter in refused)}
             remaining = {name: each for name, each in wider.items() if each}
-        self._registered |= names
+        self._registered.update(names)
 
     def _unregister(self, names: Sequence[str]) -> None:
         self._connection.describe(self._topic)
