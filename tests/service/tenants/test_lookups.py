@@ -4,7 +4,9 @@ import logging
 from random import Random
 
 import pytest
+import yaml
 
+from tests.docs.test_service_pages import block
 from tests.service.tenants.conftest import COSTLY, JOIN, on_both
 from tests.service.tenants.conftest import order as large_order
 from tests.service.tenants.visitor import Visitor, text_of
@@ -131,3 +133,14 @@ def test_explain_and_the_console_show_the_value(site, shop):
     assert "1 of the last 2" in page
     assert "1 of the last 2" in visitor.read("/subscriptions/over")
     assert "the look-ups are 'credit'" in text_of(visitor.post("/try", query="sx:lookup('tier', a)", do="try"))
+
+
+def test_the_settings_of_the_page_work(site, repository, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    sql(tmp_path / "shop.db", "CREATE TABLE customer AS SELECT 'c1' AS id, 500 AS credit_limit")
+    operator = site.start(**yaml.safe_load(block(repository / "docs" / "guides" / "lookups.md", "yaml")))
+    acme = site.tenant("acme")
+    acme.subscribe("over", OVER.replace("credit", "credit_limit"))
+    operator.publish("shop", "o1", order("").payload)
+    assert acme.told("over") == ["o1"]
+    assert "sardonyx_subscriptions_with_lookups 1" in operator.get("/metrics")

@@ -1,17 +1,24 @@
 """Whatever cannot look values up refuses the subscription, or keeps every document that it might want."""
 
+import asyncio
 import logging
 from contextlib import closing
+from random import Random
 
 import pytest
+from click.testing import CliRunner
 
 import sardonyx
-from sardonyx import Broker
+from sardonyx import Broker, Subscription
+from sardonyx.cli import codes, main
 from sardonyx.errors import UnsupportedError
 from sardonyx.relational import Matcher, install
+from sardonyx.service.site.wanted import Wanted
 from sardonyx.store import SavedIndex
+from tests.service.conftest import make
 from tests.store.lookups.conftest import OVER, on_postgresql, on_sqlite, order
 from tests.support.databases import sql
+from tests.support.oracles.lookups import LOOKUPS, NAMESPACES, Oracle, random_filter, random_order
 
 REFUSAL = "sx:lookup() reads reference data, which is not available here"
 
@@ -59,3 +66,31 @@ def test_in_database_matching_leaves_a_dead_letter_for_candidates(shop, opened):
     sql(shop, f"INSERT INTO document (document_id, payload) VALUES ('o', '{order('').payload}')")
     assert sql(shop, "SELECT subscription_id FROM notification") == [("plain",)]
     assert sql(shop, "SELECT subscription_id, kind FROM dead_letter") == [("over", "unsupported")]
+
+
+@on_sqlite
+def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, tmp_path):
+    random, oracle = Random(4), Oracle(shop)
+    payloads = [random_order(random) for _ in range(30)]
+    service = make(tmp_path, store=str(shop), lookups={name: {"query": query} for name, query in LOOKUPS.items()})
+    wanted, left_out = Wanted(service, "service "), 0
+    try:
+        for _ in range(40):
+            query, site = random_filter(random), Broker()
+            service.store.register_many([Subscription("s", query, namespaces=NAMESPACES)])
+            wanted.follow()
+            assert site.register_many(wanted.candidates(name)[0] for name in wanted).registered == 1
+            unwanted = [each for each in payloads if not site.match(each)]
+            assert not any(oracle.matches(query, each) for each in unwanted), query
+            left_out += len(unwanted)
+    finally:
+        asyncio.run(service.close())
+    assert left_out > 100
+
+
+def test_the_command_line_refuses(tmp_path):
+    (tmp_path / "queries.txt").write_text(OVER)
+    (tmp_path / "order.xml").write_text(order("").payload)
+    result = CliRunner().invoke(main, ["match", str(tmp_path / "queries.txt"), str(tmp_path / "order.xml")])
+    assert result.exit_code == codes.REFUSED
+    assert REFUSAL in " ".join(result.output.split())
