@@ -40,6 +40,7 @@ BENCHMARKS = {
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",
     "tenants": "CPU time of publishing with 10,000 tenants, and beside one with costly filters and an endless join",
+    "lookups": "CPU time of a store whose filters all use one look-up, beside the same filters with a constant",
     "feeds": "polling 1,000 feeds: threads, CPU time and bursts; repairing feeds",
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
     "spark_column": "CPU time of the Spark column on six corpora, in the JVM and the Python workers",

@@ -123,6 +123,8 @@ class Service(Account):
         )
         suspended = partial(suspension.suspended, store)
         self.metrics.gauge("sardonyx_subscriptions_suspended", "Subscriptions that are suspended.", suspended)
+        with_lookups = partial(len, self.population.with_lookups)
+        self.metrics.gauge("sardonyx_subscriptions_with_lookups", "Subscriptions with look-ups.", with_lookups)
         self.log = Log(self.store)
         held_back = "For how long an open PostgreSQL transaction has held notifications back."
         self.metrics.gauge("sardonyx_log_held_back_seconds", held_back, self.log.held_seconds)

@@ -72,7 +72,7 @@ def test_in_database_matching_leaves_a_dead_letter_for_candidates(shop, opened):
 def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, tmp_path):
     random, oracle = Random(4), Oracle(shop)
     payloads = [random_order(random) for _ in range(30)]
-    service = make(tmp_path, store=str(shop), lookups={name: {"query": query} for name, query in LOOKUPS.items()})
+    service = make(tmp_path, lookups={name: {"query": LOOKUPS[name], "database": str(shop)} for name in LOOKUPS})
     wanted, left_out = Wanted(service, "service "), 0
     try:
         for _ in range(40):
@@ -91,6 +91,6 @@ def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, t
 def test_the_command_line_refuses(tmp_path):
     (tmp_path / "queries.txt").write_text(OVER)
     (tmp_path / "order.xml").write_text(order("").payload)
-    result = CliRunner().invoke(main, ["match", str(tmp_path / "queries.txt"), str(tmp_path / "order.xml")])
+    result = CliRunner().invoke(main, ["match", "-s", str(tmp_path / "queries.txt"), str(tmp_path / "order.xml")])
     assert result.exit_code == codes.REFUSED
     assert REFUSAL in " ".join(result.output.split())

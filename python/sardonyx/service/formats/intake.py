@@ -103,8 +103,8 @@ class Intake:
         """Warnings for a join or delayed subscription that reads an envelope: these see only stored documents."""
         return [
             f"the subscription {subscription.subscription_id!r} reads the envelope {envelope.root}, which the stream "
-            f"{stream!r} may remove before joins and delayed subscriptions are matched; query the document inside, "
-            "or set `unwrap: false` for the stream"
+            f"{stream!r} may remove before joins, look-ups and delayed subscriptions are matched; "
+            "query the document inside, or set `unwrap: false` for the stream"
             for stream in ([subscription.stream] if subscription.stream else streams)
             for envelope in self._envelopes(stream)
             if envelope.is_read_by(subscription)
