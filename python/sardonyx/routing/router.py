@@ -10,6 +10,7 @@ from pathlib import Path
 from sardonyx.broker import Broker, Routes
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.answers import answers
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
@@ -148,15 +149,13 @@ class Router:
         return [set(sites) for sites in self.reasons(documents)]
 
     def explain(self, document: Document) -> list[Cargo]:
-        """What each link would carry of a document that is published here; its payload is bytes. Nothing changes.
+        """What each link would carry of a document that is published here. Nothing changes.
 
         >>> paris = Router("paris", Sites([("paris", "london")]), Broker())
         >>> paris.explain(Document("1", b"<alert/>"))
         [Cargo(link='london', form='whole', size_bytes=8, steps=())]
         """
-        payload, limits = document.payload, self.broker.settings.limits
-        if not isinstance(payload, bytes):
-            raise TypeError(f"links carry bytes, and the payload of this document is {type(payload).__name__}")
+        payload, limits = as_bytes(document.payload), self.broker.settings.limits
         found = []
         for hop in self.table.hops(self.site, self.table.match([document])[0]):
             part = None if hop.needs is None else part_of(payload, hop.takers, hop.needs, limits)
