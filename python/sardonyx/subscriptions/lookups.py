@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -38,8 +39,13 @@ FUNCTION = "sx:lookup"
 MARK = f"sx{secrets.token_hex(6)}"
 """A part of the name of every attribute that holds a looked-up value."""
 
+_SHAPE_CHARACTERS = 4096
+"""The translations of longer queries are not cached."""
 _SECRET = secrets.token_bytes(16)
 _CALL = re.compile(rf"""('[^']*'|"[^"]*")|(?<![\w.:]){FUNCTION}\s*\(""")
+_CONSTANT = re.compile(r"""('[^']*'|"[^"]*"|(?<![-.\w\x80-\U0010ffff])[0-9][0-9.]*(?:[eE][-+]?[0-9]+)?)""")
+_IRREGULAR = re.compile(r"[{}\0]|\(:")
+"""Where `_CONSTANT` may be wrong, or a format string would be."""
 _USAGE = f"write {FUNCTION}('name', path), with a path that ends in the name of the key's element or attribute"
 _BOOLEAN_OPERATORS = frozenset(("or", "and", "=", "!", "<", ">", "eq", "ne", "lt", "le", "gt", "ge"))
 _PLAIN_OPERATORS = _BOOLEAN_OPERATORS | {"+", "-", "*", "div", "idiv", "mod", "|"}
@@ -84,7 +90,34 @@ def translate(query: str, language: str | None = None, ignore_namespaces: bool =
     """
     if FUNCTION not in query or (language or "xpath") not in FILTER_LANGUAGES:
         return None
-    return _Translator(query, ignore_namespaces).run()
+    pieces = _CONSTANT.split(query)
+    if (
+        _IRREGULAR.search(query)
+        or len(query) > _SHAPE_CHARACTERS
+        or (forms := _forms(_shape(pieces), ignore_namespaces)) is None
+    ):
+        return _Translator(query, ignore_namespaces).run()
+    return Translation(forms.uses, *(form.format(*pieces) for form in forms[1:]))
+
+
+def _shape(pieces: Sequence[str]) -> str:
+    """The query with a placeholder for each constant, except for the names of look-ups."""
+    return "".join(
+        f"'\0{at}\0'" if at % 2 and not pieces[at - 1].endswith(f"{FUNCTION}(") else piece
+        for at, piece in enumerate(pieces)
+    )
+
+
+@lru_cache(1024)
+def _forms(shape: str, ignore_namespaces: bool) -> Translation | None:
+    """The translation of all queries of a shape, as format strings; None if each must be translated by itself."""
+    try:
+        found = _Translator(shape, ignore_namespaces).run()
+    except SubscriptionError:
+        return None
+    if found is None or any("\0" in use.lookup for use in found.uses):
+        return None
+    return Translation(found.uses, *(re.sub("'\0([0-9]+)\0'", r"{\1}", text) for text in found[1:]))
 
 
 def rows_with_lookups(subscriptions: pa.Table) -> list[int]:
@@ -163,10 +196,13 @@ class _Translator:
 
     def _walk(self, tokens: Sequence[Token], context: _Test | None) -> None:
         """Note the edits; `context` is the step that selected the context node, where that is known."""
+        step = None
         for at, token in enumerate(tokens):
             if token.kind == "[":
-                self._walk(token.inner, _last_test(tokens[:at]))
-            elif token.kind in ("call", "("):
+                self._walk(token.inner, step)
+                continue
+            step = _test(tokens, at)
+            if token.kind in ("call", "("):
                 own = None if at and tokens[at - 1].text in ("/", "//", "!") else context
                 if token.text == FUNCTION:
                     self._call(token, own)
@@ -183,7 +219,8 @@ class _Translator:
         if len(name) != 1 or name[0].text[0] not in "'\"" or not key or any(each.kind == "operator" for each in key):
             raise error_at(QueryTypeError, _USAGE, query, call.start)
         last, is_context = key[-1], len(key) == 1 and key[0].text == "."
-        test = context if is_context else _last_test(key)
+        steps = [at for at, each in enumerate(key) if each.kind != "["]
+        test = context if is_context else _test(key, max(steps, default=0))
         if test is None or (test.is_attribute and last.kind == "["):
             raise error_at(QueryTypeError, _USAGE, query, key[0].start)
         use = Use(name[0].text[1:-1], _local_name(test.name), test.is_attribute)
@@ -201,7 +238,7 @@ class _Translator:
         self._calls.append(call.start)
 
     def _has_call(self, tokens: Sequence[Token]) -> bool:
-        return bool(tokens) and any(tokens[0].start <= at < tokens[-1].end for at in self._calls)
+        return bool(tokens) and bisect_left(self._calls, tokens[0].start) < bisect_left(self._calls, tokens[-1].end)
 
     def _text(self, tokens: Sequence[Token]) -> str:
         return self._query[tokens[0].start : tokens[-1].end] if tokens else ""
@@ -257,12 +294,9 @@ def _axis(tokens: Sequence[Token], at: int) -> str:
     return "attribute" if before == "@" else tokens[at - 2].text if before == "::" else "child"
 
 
-def _last_test(path: Sequence[Token]) -> _Test | None:
-    """The test of the last step, if that names an element or attribute."""
-    at = len(path) - 1
-    while at >= 0 and path[at].kind == "[":
-        at -= 1
-    if at < 0 or path[at].kind != "name" or path[at].text[-1] == "*" or _axis(path, at) == "namespace":
+def _test(path: Sequence[Token], at: int) -> _Test | None:
+    """The token as a test, if it names an element or attribute."""
+    if path[at].kind != "name" or path[at].text[-1] == "*" or _axis(path, at) == "namespace":
         return None
     return _Test(path[at].text, _axis(path, at) == "attribute")
 

@@ -19,7 +19,7 @@ _TOKEN = re.compile(
     (?P<comment>\(:) | (?P<open>[(\[]) | (?P<close>[)\]])
     | (?P<literal>(?:'[^']*')+ | (?:"[^"]*")+ | (?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?)
     | (?P<variable>\$[ \t\r\n]*NAME(?::NAME)?)
-    | (?P<name>(?:Q\{[^}]*\}|NAME:)?(?:NAME|\*(?!:NAME)) | \*:NAME)
+    | (?P<name>(?:Q\{[^{}]*\}|NAME:)?(?:NAME|\*(?!:NAME)) | \*:NAME)
     | (?P<step>\.\.?) | (?P<link>//?|::|@) | (?P<operator>[^ \t\r\n]))""".replace("NAME", _NAME),
     re.VERBOSE,
 )

@@ -6,6 +6,7 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import Broker, Document, Subscription
+from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.lookups import translate
 from tests.store.lookups.conftest import OVER, on_postgresql, on_sqlite, order, published
 from tests.support.databases import sql, unchanged
@@ -133,6 +134,15 @@ def test_spellings_of_filters_and_documents(opened, query, fields, payload):
 
 
 @on_sqlite
+def test_many_names_of_keys_do_not_use_up_the_budget(opened):
+    store = opened()
+    store.register_many([("over", OVER), *((f"{n}", f"sx:lookup('tier', //{'k' * 1000}{n})") for n in range(500))])
+    broker = store.broker(BrokerSettings(limits={"cost_limit": 100_000}))
+    report = store.publish([order("o").payload.replace("<total>", "<i/>" * 100 + "<total>")], broker)
+    assert ([each.subscription_id for each in report], report.dead_letters) == (["over"], ())
+
+
+@on_sqlite
 def test_documents_that_joins_publish_are_matched(opened):
     store = opened()
     join = "//order->o[customer->a] JOIN{a = b, 1 h} //ship->s[customer->b] PUBLISH shipped"
@@ -162,6 +172,14 @@ def test_types_of_keys_and_values_on_postgresql(shop, opened):
     for type_, told in [("integer", True), ("text", False), ("bigint", True)]:
         sql(shop, f"ALTER TABLE price ALTER sku TYPE {type_} USING sku::{type_}")
         assert published(store, Document(type_, "<n>07</n>")) == ([f"{type_}:p"] * told, {})
+
+
+def test_queries_of_one_shape_are_translated_as_each_by_itself():
+    random = Random(5)
+    odd = ["/a1[b-2 = 3-4 or .5 > 1e3][sx:lookup('l', k) = 'it''s' and\n\"'\"]", 'sx:lookup ("7", a[2]/@b8)']
+    for query in [*odd, *(random_filter(random) for _ in range(300))]:
+        uses, *texts = translate(f"{query}(::)")  # a comment rules the cache out
+        assert translate(query) == (uses, *(each.removesuffix("(::)") for each in texts))
 
 
 def test_the_necessary_condition_keeps_what_can_be_indexed():

@@ -20,6 +20,8 @@ _KEY_CHARACTERS = 1000
 """A longer key has no value."""
 _ADDED_CHARACTERS = 16 * 2**20
 """What one use may add to a document."""
+_SHORT_NAMES = 200
+_NO_NAME = re.compile(r"[ \t\r\n<>=/:]+")
 _NAME = re.compile(r"<?([^ \t\r\n=/>]+)")
 
 
@@ -39,6 +41,10 @@ class Enrichment:
         self.failed: dict[Use, str] = {}
         """The uses that are not served, with the reason."""
         parsed = _core.Document.parse(self._text, limits.for_core())
+        if sum(len(use.local_name) + 1 for use in uses) > _SHORT_NAMES and "<!ENTITY" not in self._text:
+            # Otherwise one subscriber's many names could use up the budget that finds everybody's keys.
+            words = set(_NO_NAME.split(self._text))
+            uses = [use for use in uses if use.local_name in words]
         for is_attribute in {use.is_attribute for use in uses}:
             by_name: dict[str, list[Use]] = {}
             for use in (each for each in uses if each.is_attribute == is_attribute):
