@@ -16,6 +16,8 @@ from typing import Any
 import yaml
 
 from sardonyx import Document, Subscription
+from sardonyx.routing import Router
+from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.kafka import SiteSettings, clients
 from sardonyx.routing.kafka.registrations import register
 from sardonyx.routing.kafka.topics import create_topics
@@ -23,13 +25,21 @@ from sardonyx.routing.kafka.worker import Worker
 from tests.support.kafka_acls import USUAL, documented_acls
 from tests.support.kafka_admin import Administrator, until
 
-__all__ = ["FAST_JAVA", "STARTED", "Sites", "until"]
+__all__ = ["FAST_JAVA", "STARTED", "Sites", "knows_all", "until"]
 
 FAST_JAVA = {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
 """A JVM that starts with half of the work, and would be slow later; the environment may say something else."""
 
 STARTED: list[subprocess.Popen[bytes]] = []
 """Processes that end with their test, also if it fails."""
+
+
+def knows_all(router: Router) -> bool:
+    """Whether a router has heard from all sites, directly or through the tables of its neighbours."""
+    names = list(router.wanted)
+    is_silent = any(name.endswith(("\n", SILENT_KEY)) for name in names)
+    by_site = router.generations.keys() == router.sites.neighbours.keys() - {router.site}
+    return not is_silent and (by_site or router.generations.keys() == set(router.sites.neighbours[router.site]))
 
 
 class Sites:
@@ -47,12 +57,14 @@ class Sites:
         locations: Mapping[str, tuple[float, float]] | None = None,
         purposes: Iterable[str] = USUAL,
         only: Iterable[str] | None = None,
+        aggregate: bool | Iterable[str] = True,
         **options: Any,
     ) -> None:
         """`ways` are the settings by which one site reaches another, `options` those of a site's own Kafka.
 
         With `make` only those sites get their topics, with `only` only those are set up at all. `purposes` selects rows
-        of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters.
+        of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters. `aggregate`
+        may name the sites that do.
         """
         self.folder, self.servers = folder, servers
         self.admin = Administrator(servers)
@@ -76,6 +88,8 @@ class Sites:
                 "most_queries": most_queries,
                 "location": list((locations or {}).get(name, ())) or None,
             }
+            if aggregate is not True and name not in (aggregate or ()):
+                given["aggregate"] = False
             self.files[name] = folder / f"{name}.yaml"
             self.files[name].write_text(yaml.safe_dump(given))
             self.settings[name] = SiteSettings.read(self.files[name])
@@ -128,7 +142,7 @@ class Sites:
         try:
             if len(names) == len(self.settings):
                 for worker in workers.values():
-                    until(lambda w=worker: len(w.router.generations) == len(names) - 1, "all sites know each other")
+                    until(lambda w=worker: knows_all(w.router), "all sites know each other")
             yield workers
         finally:
             for worker in workers.values():

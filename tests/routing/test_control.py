@@ -12,6 +12,7 @@ from sardonyx.routing import Router
 from sardonyx.routing.kafka import SiteSettings, registrations
 from sardonyx.routing.kafka.announcements import Announcement
 from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.demand import Demand
 from sardonyx.settings import BrokerSettings, Limits
 
 SITE = SiteSettings(site="a", clusters={"a": {}}, limits=Limits(query_depth=10))
@@ -51,10 +52,23 @@ def test_what_is_refused_takes_the_place_of_what_was_there(value: bytes) -> None
     control: Any = Control(SITE, router, population)
     control._follow([Record(f"subscription/{name}", b'{"query": "/a"}') for name in "st"])
     assert list(router.broker) == list(population) == ["s", "t"]
-    assert len(control._own.digests) == 2
     control._follow([Record("subscription/s", value)])
     assert list(router.broker) == list(population) == ["t"]
-    assert len(control._own.digests) == 1, "nobody hears of a query that cannot be read"
+
+
+@pytest.mark.parametrize("by_link", [False, True])
+@pytest.mark.parametrize("query", ["/a[", DEEP])
+def test_nobody_hears_of_a_query_that_is_refused(by_link, query):
+    site = SITE.model_copy(update={"links": (("a", "b"),)})
+    demand = Demand(site, site.sites, by_link)
+
+    def announced():
+        return len(demand.aggregator.held("a") if by_link else demand.own.digests)
+
+    demand.register({name: Subscription(name, f"/{name}") for name in "st"})
+    assert announced() == 2
+    demand.register({"s": Subscription("s", query)})
+    assert announced() == 1
 
 
 class Announced(Record):
@@ -69,6 +83,7 @@ def test_other_links_are_told_once_and_so_is_their_end(caplog: pytest.LogCapture
     links = (("a", "b"), ("b", "c"))
     site = SiteSettings(site="a", links=links, clusters={"a": {}, "b": {"bootstrap.servers": "b"}})
     control: Any = Control(site, Router("a", site.sites, Broker()))
+    control._ends = set(control._topics)
     told = []
     for generation, known in enumerate([links, links[:1], links[:1], links, links], 1):
         control._follow([Announced("b", Announcement(generation, links=known).to_bytes())])

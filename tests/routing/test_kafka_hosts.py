@@ -98,10 +98,7 @@ def test_an_id_of_somebody_else_is_refused(sites: Sites) -> None:
     assert "somebody has registered this id at c" in said
     assert at(sites, "c")["taken"] == "/x"
 
-    # Transformations are announced in another way.
-    here, there = (sites.settings[name] for name in "ac")
     sites.register("c", Subscription("made", "<m>{/x/y}</m>", language="xquery"))
-    until(lambda: "made" in status.interests(here).queries(there.site)["subscription_id"].to_pylist(), "its interests")
     assert "somebody has registered this id at c, and" in subscribe(sites, "a", {"made": "/m"}, "--near", PARIS, code=2)
 
 

@@ -17,6 +17,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.cli import main
+from sardonyx.routing import entries
 from sardonyx.routing.kafka import announcements, clients, hosts, links, status
 from sardonyx.routing.kafka.metrics import serve
 from sardonyx.routing.kafka.registrations import unregister
@@ -107,8 +108,8 @@ def test_subscriptions_come_and_go(sites: Sites, workers: dict[str, Worker], tmp
     takers = tmp_path / "rare.xml"
     takers.write_text("<rare/>")
     said = [json.loads(line) for line in command("explain", sites.files["a"], "--json", takers).splitlines()]
-    site = sites.settings["c"].site
-    assert said == [{"site": site, "link": site, "subscription_id": "rare", "query": "/rare"}]
+    site, key = sites.settings["c"].site, entries.key_of('{"query": "/rare"}')
+    assert said == [{"site": site, "link": site, "subscription_id": key, "query": "/rare"}]
     assert "/rare" in command("explain", sites.files["a"], takers)
     sites.publish("a", [Document("rare-1", b"<rare/>")])
     until(lambda: ("rare-1", "rare") in sites.heard("c"), "its notification")
@@ -278,7 +279,10 @@ def test_sites_that_begin_one_after_the_other(
         queries.write_text("- {id: some, query: /b}\n")
         assert "no worker" in command("subscribe", sites.files["b"], "-s", queries)
         with sites.running("b"):
-            until(lambda: "some" in "".join(workers["a"].router.wanted), "the neighbour's interests")
+            until(
+                lambda: entries.key_of('{"query": "/b"}') in "".join(workers["a"].router.wanted),
+                "the neighbour's interests",
+            )
             sites.publish("b", [Document("2", b"<a/>")])
             until(lambda: len(sites.heard("a")) == 2, "a document over the new link")
             caplog.clear()

@@ -88,6 +88,7 @@ def test_an_offset_of_a_deleted_topic_is_ignored(sites: Sites, caplog) -> None:
     assert "is read from its beginning" in caplog.text
 
 
+@BY_SITE
 def test_recreated_tables_and_outputs(sites: Sites, monkeypatch: pytest.MonkeyPatch, caplog) -> None:
     monkeypatch.setattr(catalog, "WATCH_S", 0.5)
     settings = sites.settings["b"]
@@ -128,6 +129,7 @@ def test_interests_that_lack_parts_are_announced_again(sites: Sites) -> None:
         until(lambda: all(status.interests(one).is_whole(b.site) for one in (a, b)), "all parts")
 
 
+@BY_SITE
 def test_a_change_that_is_announced_before_a_new_topic_is_noticed(
     sites: Sites, monkeypatch: pytest.MonkeyPatch
 ) -> None:

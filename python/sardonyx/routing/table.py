@@ -51,7 +51,7 @@ class RoutingTable:
 
     def start_over(self, by_link: bool) -> None:
         """Forget all queries: each link, or else each site, gets everything until its queries are learned."""
-        former = set(self.wanted.index.ids())
+        former = set(self.wanted)
         if by_link:
             ids = [f"{LINK}{other}\n{entries.SILENT_KEY}" for other in self.sites.neighbours[self.site]]
         else:

@@ -19,13 +19,16 @@ import pyarrow as pa
 from sardonyx.routing.interests import QUERIES, Change, Interests
 from sardonyx.subscriptions import tabular
 
-__all__ = ["Announcement", "Announcements", "OwnInterests"]
+__all__ = ["TABLE", "Announcement", "Announcements", "OwnInterests"]
 
 PARTS = 1024
 """In how many parts the queries of a site lie; so a million make parts of about a thousand."""
 
 PART_BYTES = 900_000
 """Kafka refuses records of a million bytes."""
+
+TABLE = b"~"
+"""Begins the keys of the site's aggregated table, see `sardonyx.routing.kafka.tables`."""
 
 _UNSAID = {"language": "xpath", **dict.fromkeys(tabular.FLAGS, False)}
 
@@ -44,11 +47,14 @@ class Announcement:
     """The links between all sites, as this one knows them: all have to know the same."""
     location: tuple[float, float] | None = None
     """Latitude and longitude of the site in degrees."""
+    aggregates: bool = False
+    """Whether the site keeps an aggregated table. While all do, they route by those, and `parts` say everything."""
 
     def to_bytes(self) -> bytes:
         """As a record's value."""
         parts = {str(number): digest for number, digest in sorted(self.parts.items())}
         said = {"generation": self.generation, "parts": parts, "sources": dict(self.sources), "links": self.links}
+        said |= {"aggregates": True} if self.aggregates else {}
         return json.dumps(said | ({} if self.location is None else {"location": self.location})).encode()
 
     @classmethod
@@ -60,7 +66,8 @@ class Announcement:
             links = tuple((str(one), str(other)) for one, other in given["links"])
             place = given.get("location")
             location = None if place is None else (float(place[0]), float(place[1]))
-            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location)
+            aggregates = given.get("aggregates") is True
+            return cls(int(given["generation"]), parts, dict(given["sources"]), links, location, aggregates)
         except (LookupError, TypeError, AttributeError) as error:
             raise ValueError(f"no announcement: {error!r}") from None
 
@@ -86,6 +93,8 @@ class Announcements:
 
     def take(self, key: bytes, value: bytes | None) -> str:
         """Take over a record; returns the site that it is about. Raises `ValueError` for one that is no such record."""
+        if key.startswith(TABLE):
+            return ""
         site, _, number = key.decode().partition("/")
         if number:
             parts, digests = self._parts.setdefault(site, {}), self._digests.setdefault(site, {})
@@ -104,6 +113,14 @@ class Announcements:
     def clear(self) -> None:
         """Forget all records, as for a re-created topic. `news` still knows what it has reported."""
         self.by_site, self._parts, self._digests = {}, {}, {}
+
+    def forget_news(self) -> None:
+        """Let `news` report all queries again."""
+        self._learned = {}
+
+    def all_aggregate(self, sites: Iterable[str]) -> bool:
+        """Whether none of these sites has announced that it keeps no aggregated table."""
+        return all(self.by_site[site].aggregates for site in sites if site in self.by_site)
 
     def is_whole(self, site: str) -> bool:
         """Whether all parts of the newest announcement are there."""

@@ -15,13 +15,13 @@ from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
 from sardonyx.model import Document, Subscription
 from sardonyx.routing.hosts import Host, Place, choose_hosts, near
-from sardonyx.routing.interests import Interests, conditions, filters_of
+from sardonyx.routing.interests import QUERIES, Interests, conditions, filters_of
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcements
 from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.registrations import host_of, register, unregister, write_hosts
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.kafka.status import SHORT_S, interests
+from sardonyx.routing.kafka.status import SHORT_S, interests, link_router, link_tables, queries_at
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.routing.parts import IN_PARTS
 from sardonyx.routing.records import arrivals
@@ -73,8 +73,13 @@ def find_hosts(
     documents = [(site, document) for _, site, document in nlargest(RECENT, _all(published), key=itemgetter(0))]
     # A router of no site knows what all sites want. One that has announced nothing gets everything.
     network = Router("", settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+    tables = link_tables(settings, known)
     for site in settings.sites.neighbours:
-        if known.is_whole(site):
+        if tables is not None:
+            # Aggregated tables do not say who wants what, but the sites that may become hosts do.
+            queries = queries_at(settings, site) if site in published else None
+            network.learn(Interests(site, 1, QUERIES.empty_table() if queries is None else queries))
+        elif known.is_whole(site):
             with suppress(ValueError, TypeError, KeyError, SardonyxError):  # the workers' log tells of what is wrong
                 network.learn(Interests(site, known.by_site[site].generation, known.queries(site)))
     for name in network.wanted:
@@ -90,6 +95,11 @@ def find_hosts(
         for name in names:
             wanting[name].append(row)
     interested = network.interested([document for _, document in documents])
+    if tables is not None:
+        table = link_router(settings, tables).table
+        matches = table.match(document for _, document in documents)
+        for (root, _), wanted_by, names in zip(documents, interested, matches, strict=True):
+            wanted_by.update(hop.neighbour for hop in table.hops(root, names))
     takers = [(site, wanted_by) for (site, _), wanted_by in zip(documents, interested, strict=True)]
     chosen = dict(zip(new, choose_hosts(settings.sites, takers, wanting.values(), candidates), strict=True))
     for site in {host.site for host in chosen.values()} - {settings.site}:

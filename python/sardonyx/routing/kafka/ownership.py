@@ -24,8 +24,8 @@ _FORMATS = {
     "notifications": (rb"[0-9a-f]+", rb'\{"notification_id": "\w+", "document_id": '),
     "dead-letters": (rb".*", rb'\{"document_id": .*, "subscription_id": .*, "error": '),
     "registrations": (rb"(subscription|source)/.*", rb""),
-    "interests": (rb"~?[\w-]+(/\d+)?", rb'\{"(generation|query)": |\[\{"subscription_id": '),
-    "routes": (rb"[\w-]+(/\w+)?", rb'\{"(generation|query)": '),
+    "interests": (rb"(~\w*|[\w-]+)(/\d+)?", rb'\{"(generation|query)": |\[\{"subscription_id": '),
+    "routes": (rb"[\w-]+/\w*", rb'\{"(generation|query)": '),
     "links": (rb"progress", rb"\{"),
 }
 """Patterns of the key and of the start of the value. The other topics hold documents, which have our headers."""

@@ -70,9 +70,14 @@ class SiteSettings(Settings, frozen=True):
     most_queries: int | None = Field(
         default=None,
         ge=1,
-        description="How many routing queries this site announces at most. If there are more, wider ones stand "
+        description="How many routing queries of its own this site announces. If there are more, wider ones stand "
         "for them, and links carry more documents. Subscription ids are then not announced. None: all of them, "
         "exactly.",
+    )
+    aggregate: bool = Field(
+        default=True,
+        description="Announce to each neighbour only what is not covered. If any site turns it off, lacks the topic "
+        "`routes` or runs version 0.1, every site holds the ids and queries of all sites.",
     )
     limits: Limits = Field(default_factory=Limits, description="What a document and a query may cost.")
     notification_ids: IdRule | None = Field(

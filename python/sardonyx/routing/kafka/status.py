@@ -2,24 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.model import Document
-from sardonyx.routing.interests import filters_of
+from sardonyx.routing.entries import SILENT_KEY
+from sardonyx.routing.interests import conditions, filters_of
 from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.announcements import Announcements
 from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.registrations import Registration
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.tables import InterestsTopic, RoutesTopic, SealedTable
 from sardonyx.routing.kafka.topics import topic_problems
+from sardonyx.routing.router import Router
 from sardonyx.settings import BrokerSettings
+from sardonyx.subscriptions import tabular
 
-__all__ = ["LinkStatus", "SiteStatus", "Taker", "check", "explain", "has_workers", "interests", "registered", "status"]
+__all__ = [
+    "LinkStatus",
+    "SiteStatus",
+    "Taker",
+    "check",
+    "explain",
+    "has_workers",
+    "interests",
+    "link_router",
+    "link_tables",
+    "queries_at",
+    "registered",
+    "status",
+]
 
 SHORT_S = 5.0
 """How long to wait for a neighbour, which may be down."""
@@ -50,6 +68,8 @@ class LinkStatus:
     """What it says now; None if it cannot be reached, or has said nothing."""
     generation_there: int | None
     """What it knows of the interests of this site."""
+    queries: int | None = None
+    """The routing queries of the link's aggregated table; None if the sites do not aggregate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,24 +99,60 @@ class Taker:
     """Somebody who wants a document: a subscription here, or a routing query of another site."""
 
     site: str
-    """Where the subscription is."""
+    """Where the subscription is; for an entry of an aggregated table, the neighbour."""
     link: str | None
     """The neighbour that gets the document for it; None here."""
     subscription_id: str | None
-    """The subscription; None for a site that has announced nothing yet, and so gets everything."""
+    """The subscription, or the entry's key; None for a site that has announced nothing yet, and gets everything."""
     query: str | None
     """Its routing query."""
 
 
-def interests(settings: SiteSettings, site: str | None = None) -> Announcements:
+def interests(settings: SiteSettings, site: str | None = None) -> InterestsTopic:
     """What the topic `interests` of a site says. Raises `KafkaException`."""
-    found = Announcements()
+    found = InterestsTopic()
     for key, value in clients.read_all(
         settings.cluster(site), settings.topic("interests", site), settings.group_at(site)
     ):
         with suppress(ValueError):  # the workers' log tells of what is no announcement
             found.take(key, value)
     return found
+
+
+def link_tables(settings: SiteSettings, known: InterestsTopic) -> dict[str, SealedTable] | None:
+    """The aggregated table of each link; None if the site routes by the queries of all sites instead.
+
+    `known` are its `interests`. Raises `KafkaException`.
+    """
+    if settings.site not in known.by_site or not known.all_aggregate(settings.sites.neighbours):
+        return None
+    found = RoutesTopic(settings.neighbours)
+    for key, value in clients.read_all(settings.cluster(), settings.topic("routes"), settings.group):
+        with suppress(ValueError):
+            found.take(key, value)
+    return found.tables
+
+
+def link_router(settings: SiteSettings, tables: Mapping[str, SealedTable]) -> Router:
+    """A router without subscriptions that decides by these `link_tables`, as the workers do."""
+    router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
+    router.table.start_over(by_link=True)
+    for neighbour, table in tables.items():
+        if table.generation is not None:
+            router.table.learn_link(neighbour, {SILENT_KEY: None, **table.entries})
+    return router
+
+
+def queries_at(settings: SiteSettings, site: str) -> pa.Table | None:
+    """The routing queries of another site, from its `registrations`; None if they cannot be read from here."""
+    if site not in settings.clusters:
+        return None
+    try:
+        clients.topic_id(settings.cluster(site), settings.topic("registrations", site), clients.SOON_S)
+        broker = registered(settings.at(site))
+    except KafkaException:
+        return None
+    return conditions(tabular.from_records((broker[name], None) for name in broker).table)
 
 
 def has_workers(settings: SiteSettings) -> bool:
@@ -123,6 +179,7 @@ def status(settings: SiteSettings) -> SiteStatus:
     try:
         progress = Ledger(settings, reader).total()
         known = interests(settings)
+        tables = link_tables(settings, known)
         own = known.by_site.get(settings.site)
         counts = progress.counts
         arrived = sum(count for name, count in counts.items() if name.startswith("from "))
@@ -133,7 +190,7 @@ def status(settings: SiteSettings) -> SiteStatus:
             announced, ours = there.by_site.get(site), there.by_site.get(settings.site)
             received, forwarded = counts[f"from {site}"], counts[f"to {site}"]
             possible = arrived - received
-            return LinkStatus(
+            found = LinkStatus(
                 site=site,
                 received=received,
                 forwarded=forwarded,
@@ -144,11 +201,21 @@ def status(settings: SiteSettings) -> SiteStatus:
                 generation_announced=None if announced is None else announced.generation,
                 generation_there=None if ours is None else ours.generation,
             )
+            if tables is None:
+                return found
+            seen = there.seen.get(settings.site) or b""
+            return replace(
+                found,
+                generation_here=tables[site].generation or None,
+                generation_announced=there.table.generation,
+                generation_there=int(seen) or None if seen.isdigit() else None,
+                queries=len(tables[site].entries),
+            )
 
         return SiteStatus(
             site=settings.site,
             subscriptions=len(registered(settings)),
-            generation=None if own is None else own.generation,
+            generation=None if own is None else own.generation if tables is None else known.table.generation,
             published=counts["from here"],
             waiting=_lag(settings, settings.topic("documents"), settings.group),
             notifications=counts["notifications"],
@@ -159,7 +226,7 @@ def status(settings: SiteSettings) -> SiteStatus:
         reader.close()
 
 
-def _from(settings: SiteSettings, site: str, progress: Progress) -> tuple[Announcements, int | None]:
+def _from(settings: SiteSettings, site: str, progress: Progress) -> tuple[InterestsTopic, int | None]:
     """What a neighbour knows, and how much it has for this site."""
     reader = clients.reader(settings.cluster(site), settings.link_group())
     topic = settings.topic(f"link.{settings.site}", site)
@@ -171,7 +238,7 @@ def _from(settings: SiteSettings, site: str, progress: Progress) -> tuple[Announ
         return interests(settings, site), waiting
     except KafkaException as error:
         clients.LOG.warning("%s cannot be reached: %s", site, error.args[0].str())
-        return Announcements(), None
+        return InterestsTopic(), None
     finally:
         reader.close()
 
@@ -213,15 +280,35 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
     broker = registered(settings)
     takers = [Taker(settings.site, None, name, broker[name].query) for name in broker.match(document)]
     known = interests(settings)
-    for neighbour, sites in settings.sites.behind(settings.site, settings.site).items():
-        for site in sorted(sites):
-            if site not in known.by_site:
-                takers.append(Taker(site, neighbour, None, None))
-                continue
-            wanted = Broker(BrokerSettings(limits=settings.limits))
-            for table in filters_of(known.queries(site)):
-                wanted.register_many(table)
-            takers += [Taker(site, neighbour, name, wanted[name].query) for name in wanted.match(document)]
+    behind = settings.sites.behind(settings.site, settings.site)
+
+    def matching(site: str, neighbour: str, queries: pa.Table) -> list[Taker]:
+        wanted = Broker(BrokerSettings(limits=settings.limits))
+        for table in filters_of(queries):
+            wanted.register_many(table)
+        return [Taker(site, neighbour, name, wanted[name].query) for name in wanted.match(document)]
+
+    if (tables := link_tables(settings, known)) is None:
+        for neighbour, sites in behind.items():
+            for site in sorted(sites):
+                is_known = site in known.by_site
+                takers += (
+                    matching(site, neighbour, known.queries(site)) if is_known else [Taker(site, neighbour, None, None)]
+                )
+        return takers
+    router = link_router(settings, tables)
+    for name in router.wanted.match(document):
+        for hop in router.table.hops(settings.site, [name]):
+            key, link = name.partition("\n")[2], hop.neighbour
+            query = None if key == SILENT_KEY else router.wanted[name].query
+            takers.append(Taker(link, link, key if query else None, query))
+    # Entries have no ids. The sites' own lists have, where this user may read all of them.
+    for link in sorted({taker.link for taker in takers if taker.link and taker.query}):
+        if behind[link] <= settings.clusters.keys():
+            lists = {site: queries_at(settings, site) for site in sorted(behind[link])}
+            if all(queries is not None for queries in lists.values()):
+                named = [taker for site, queries in lists.items() for taker in matching(site, link, queries)]
+                takers = [taker for taker in takers if not (named and taker.link == link and taker.query)] + named
     return takers
 
 
@@ -257,9 +344,16 @@ def _problems(settings: SiteSettings, site: str) -> Iterator[str]:
         others = {site}
     if settings.topic("interests", site) not in there:
         return
-    known = interests(settings, site).by_site
+    known_at = interests(settings, site)
+    if site == settings.site and settings.aggregate:
+        sites = settings.sites.neighbours.keys() - {site}
+        if flooding := sorted(other for other in sites if not known_at.all_aggregate([other])):
+            clients.LOG.warning(
+                "every site holds the queries of all sites, because of %s: version 0.1, no topic `routes`, or "
+                "`aggregate: false`", ", ".join(flooding),
+            )  # fmt: skip
     for other in sorted(others):
-        announced = known.get(other)
+        announced = known_at.by_site.get(other)
         if announced is None:
             yield f"{other} has announced nothing yet: is a worker running there?"
         elif announced.links != settings.sorted_links:

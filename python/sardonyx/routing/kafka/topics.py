@@ -124,7 +124,7 @@ def keeps_records(config: Mapping[str, str]) -> bool:
 
 
 def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
-    if "routes" not in there and settings.neighbours:
+    if "routes" not in there and settings.neighbours and settings.aggregate:
         yield (
             f"without the topic {settings.topic('routes')}, every site holds the routing queries of all sites: run "
             "`sardonyx route topics FILE --create`, and restart the workers"

@@ -1,0 +1,166 @@
+"""`Announcer`: one process of a site leads. It announces what is wanted here, and copies what neighbours announce.
+
+It is the only writer of `interests` and `routes`: the name of its producer fences former leaders.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from contextlib import ExitStack, closing, suppress
+from dataclasses import replace
+
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.announcements import Announcement
+from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
+from sardonyx.routing.kafka.clients import LOG, KafkaException
+from sardonyx.routing.kafka.demand import Demand
+from sardonyx.routing.kafka.following import AGAIN_S, POLL_S, Follower, registrations
+from sardonyx.routing.kafka.neighbours import ALL, Neighbour
+from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.tables import InterestsTopic, Records, RoutesTopic
+from sardonyx.routing.sites import Sites
+
+__all__ = ["Announcer"]
+
+_TRANSACTION = 20_000
+"""Records in one transaction, which must not time out. Readers wait for the seal, so a table may take several."""
+
+
+class Announcer:
+    """`run` is for one thread; any thread may set `leads`."""
+
+    def __init__(self, settings: SiteSettings, sites: Sites, catalog: Catalog, stop: threading.Event) -> None:
+        self._settings, self._sites, self._catalog, self._stop = settings, sites, catalog, stop
+        self._demand: Demand | None = None
+        self.leads = False
+
+    def run(self, aggregates: bool) -> None:
+        """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
+        while not self._stop.wait(POLL_S):
+            try:
+                if self.leads:
+                    self._lead(aggregates)
+            except KafkaException as error:
+                LOG.warning("%s: %s; trying again", self._settings.site, error.args[0].str())
+                self._stop.wait(AGAIN_S)
+
+    def _lead(self, aggregates: bool) -> None:
+        """One term; it also ends when the form of announcements changes, or a topic is re-created."""
+        settings = self._settings
+        topics = [settings.topic(name) for name in ("registrations", "interests", "routes")[: 2 + aggregates]]
+        watch = TopicWatch(self._catalog, topics)
+        with ExitStack() as stack:
+            term = stack.enter_context(closing(_Term(settings, self._sites, self._catalog, aggregates)))
+            by_link, demand = term.by_link(), self._demand
+            if demand is None or by_link != (demand.aggregator is not None):
+                demand = self._demand = Demand(settings, self._sites, by_link)
+            topic_id = self._catalog.describe(topics[0])[0]
+            if topic_id != demand.topic_id:
+                demand.topic_id, demand.offset = topic_id, clients.OFFSET_BEGINNING
+            reader = stack.enter_context(closing(Follower(settings, None, "registrations", demand.offset)))
+            while self.leads and not self._stop.is_set() and not watch.recreated():
+                if changed := registrations(reader.poll(POLL_S), demand.sources, quiet=True):
+                    demand.register(changed)
+                demand.offset = reader.offset
+                if term.relay() and term.by_link() != by_link:
+                    return
+                if reader.is_current:
+                    term.announce(demand)
+
+
+class _Term:
+    """What a process knows while it leads. After a `KafkaException` it no longer equals the topics."""
+
+    def __init__(self, settings: SiteSettings, sites: Sites, catalog: Catalog, aggregates: bool) -> None:
+        self._settings, self._sites, self._aggregates = settings, sites, aggregates
+        self._writer = clients.producer(settings.cluster(), f"{settings.group}-control")
+        self._known, self._routes = InterestsTopic(), RoutesTopic(settings.neighbours if aggregates else ())
+        for name, topic in (("interests", self._known), ("routes", self._routes))[: 1 + aggregates]:
+            for key, value in clients.read_all(settings.cluster(), settings.topic(name), settings.group):
+                with suppress(ValueError):  # `Control` logs it
+                    topic.take(key, value)
+        own = self._known.by_site.get(settings.site)
+        self._floor = own.generation if own else 0
+        # Copies are not kept up to date while the site runs an earlier release.
+        self._is_stale = own is None or not own.aggregates
+        self._is_first = True
+        self._announced = Announcement(0, {}, {}, settings.sorted_links, settings.location, aggregates)
+        # Announcements whose parts have expired or were deleted are written again in full: readers ignore them.
+        for site in [site for site in self._known.by_site if not self._known.is_whole(site)]:
+            del self._known.by_site[site]
+        self._neighbours = [Neighbour(settings, catalog, name) for name in settings.neighbours]
+
+    def close(self) -> None:
+        clients.concurrently(Neighbour.close, self._neighbours)
+
+    def by_link(self) -> bool:
+        return self._aggregates and self._known.all_aggregate(self._sites.neighbours.keys() - {self._settings.site})
+
+    def relay(self) -> bool:
+        """Copy the announcements that neighbours have and this site lacks; returns whether there were any."""
+        records: Records = []
+        for neighbour in self._neighbours:
+            for site in neighbour.news():
+                theirs, mine = neighbour.known.by_site[site], self._known.by_site.get(site)
+                # An earlier release drops `aggregates` from what it relays.
+                if mine is not None and (mine.generation, mine.aggregates) >= (theirs.generation, theirs.aggregates):
+                    continue
+                if site == self._settings.site:
+                    # From a time before this site's topics were re-created: what is said now has to outrank it.
+                    self._floor = max(self._floor, theirs.generation)
+                    self._known.by_site.pop(site, None)
+                else:
+                    records += self._taken(neighbour.known.records(site, mine))
+        self._write([], records)
+        return bool(records)
+
+    def announce(self, demand: Demand) -> None:
+        """Write what has changed here and behind the links."""
+        known = self._known.by_site.get(self._settings.site)
+        generation = max(int(time.time() * 1000), self._floor, self._known.table.generation or 0) + 1
+        copies, records = self._aggregate(demand, generation) if self._aggregates else ([], [])
+        now = replace(self._announced, generation=generation, parts=demand.own.digests, sources=demand.sources)
+        if known is None or replace(known, generation=generation) != now:
+            # After the table: a neighbour trusts that once it has read this.
+            records += self._taken(demand.own.records(now, known))
+            self._floor = generation
+        self._write(copies, records)
+
+    def _aggregate(self, demand: Demand, generation: int) -> tuple[Records, Records]:
+        """The records for `routes` and `interests`."""
+        aggregator, is_first, self._is_first = demand.aggregator, self._is_first, False
+        copies: Records = []
+        records: Records = []
+        for neighbour in self._neighbours:
+            name, copy = neighbour.name, self._routes.tables[neighbour.name]
+            news = neighbour.changes(copy)
+            if news is None and is_first and (self._is_stale or copy.is_broken or copy.generation is None):
+                news = copy.replacing(ALL), 0
+            if news is None and not is_first:
+                continue
+            if news is not None:
+                copies += self._routes.update(name, *news)
+                records += self._known.acknowledge(name, news[1])
+            changed = copy.changes()
+            if aggregator is not None:
+                aggregator.learn(
+                    name, {**dict.fromkeys(aggregator.held(name)), **copy.entries} if is_first else changed
+                )
+        changed = {} if aggregator is None else aggregator.changes()
+        if is_first:
+            changed = dict(self._known.table.replacing(ALL if aggregator is None else aggregator.entries()))
+        return copies, self._known.update(changed, generation) + records
+
+    def _taken(self, records: Records) -> Records:
+        for key, value in records:
+            self._known.take(key, value)
+        return records
+
+    def _write(self, copies: Records, announcements: Records) -> None:
+        routes, interests = map(self._settings.topic, ("routes", "interests"))
+        records = [(routes, *each) for each in copies] + [(interests, *each) for each in announcements]
+        for start in range(0, len(records), _TRANSACTION):
+            with clients.transaction(self._writer):
+                for topic, key, value in records[start : start + _TRANSACTION]:
+                    clients.send(self._writer, topic, value, key)

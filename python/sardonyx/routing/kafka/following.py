@@ -1,0 +1,84 @@
+"""Reading the single-partition topics that hold a site's state: `registrations`, `interests` and `routes`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from sardonyx.model import Subscription
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.clients import LOG, Consumer, Message, TopicPartition
+from sardonyx.routing.kafka.registrations import Registration, Source
+from sardonyx.routing.kafka.settings import SiteSettings
+
+__all__ = ["AGAIN_S", "AT_ONCE", "POLL_S", "Follower", "follower", "registrations", "taken"]
+
+POLL_S = 0.02
+"""How long to wait for records."""
+AT_ONCE = 10_000
+"""Records handled together: subscriptions are registered faster in large numbers."""
+AGAIN_S = 1.0
+"""How long to wait after an error of Kafka."""
+
+
+def follower(settings: SiteSettings, site: str | None, offsets: Mapping[str, int]) -> Consumer:
+    """A consumer of single-partition topics at a site, each from an offset; it reports when it reaches their ends."""
+    options = {"enable_partition_eof": True} | ({} if site else {"fetch_wait_max_ms": 100})
+    reader = clients.consumer(settings.cluster(site), settings.group_at(site), auto_offset_reset="earliest", **options)
+    reader.assign([TopicPartition(topic, 0, offset) for topic, offset in offsets.items()])
+    return reader
+
+
+class Follower:
+    """Reads one topic of a site; None is this site."""
+
+    def __init__(
+        self, settings: SiteSettings, site: str | None, topic: str, offset: int = clients.OFFSET_BEGINNING
+    ) -> None:
+        self._reader = follower(settings, site, {settings.topic(topic, site): offset})
+        self.offset = offset
+        """Where to resume."""
+        self.is_current = False
+        """Whether it has reached the end once."""
+
+    def poll(self, timeout_s: float) -> Iterator[Message]:
+        """The next records; errors are logged."""
+        for message in self._reader.consume(AT_ONCE, timeout_s):
+            if message.error() is None:
+                self.offset = clients.place_of(message)[2] + 1
+                yield message
+            elif clients.is_end(message):
+                self.is_current = True
+
+    def close(self) -> None:
+        """Release the consumer."""
+        self._reader.close()
+
+
+def taken(take: Callable[[bytes, bytes | None], str], messages: Iterable[Message]) -> set[str]:
+    """Hand records to `take`, and return the sites that they are about. Those that it refuses are logged."""
+    sites = set()
+    for message in messages:
+        try:
+            sites.add(take(message.key() or b"", message.value()))
+        except ValueError as error:
+            LOG.error("%s, offset %s, is left out: %s", message.topic(), message.offset(), error)
+    return sites
+
+
+def registrations(
+    messages: Iterable[Message], sources: dict[str, Mapping[str, Any]], *, quiet: bool = False
+) -> dict[str, Subscription | None]:
+    """The subscriptions that records of `registrations` change, by id; `sources` is updated in place."""
+    subscriptions: dict[str, Subscription | None] = {}
+    for message in messages:
+        one = Registration.of(message.key() or b"", message.value())
+        if one.problem is not None and not quiet:
+            LOG.error("%s, offset %s, is left out: %s", message.topic(), message.offset(), one.problem)
+        if isinstance(one.registered, Source):
+            sources[one.name] = one.registered.said()
+        elif one.kind == "source":
+            sources.pop(one.name, None)
+        elif one.kind == "subscription":
+            subscriptions[one.name] = one.registered
+    return subscriptions

@@ -1,0 +1,148 @@
+"""Aggregated tables as records of compacted topics: one for each entry, and a *seal* with the hash of all.
+
+A site's own table is in `interests`, with keys `~KEY/0`, which earlier releases take for parts of an unknown site and
+ignore. `routes` has its copy of each neighbour's entries, with keys `NEIGHBOUR/KEY`. A seal's `KEY` is empty.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping
+
+from sardonyx.routing.entries import Entries
+from sardonyx.routing.kafka.announcements import TABLE, Announcements
+
+__all__ = ["InterestsTopic", "Records", "RoutesTopic", "SealedTable"]
+
+Records = list[tuple[bytes, bytes | None]]
+
+_SEAL = ""
+_SEEN = "seen."
+
+
+class SealedTable:
+    """Entries that change atomically, when a seal confirms them. Not thread-safe.
+
+    >>> written, read = SealedTable(), SealedTable()
+    >>> *entries, seal = written.update({"1": b"a", "2": b"b"}, generation=7).items()
+    >>> for key, value in entries:
+    ...     read.take(key, value)
+    >>> read.changes()
+    {}
+    >>> read.take(*seal)
+    >>> read.changes(), read.generation
+    ({'1': b'a', '2': b'b'}, 7)
+    """
+
+    def __init__(self) -> None:
+        self.entries: dict[str, bytes] = {}
+        self.generation: int | None = None
+        """That of the last seal that matched."""
+        self.is_broken = False
+        """Whether the last seal did not match: records are missing, or compaction has overtaken the reader."""
+        self._hash = 0
+        self._unsealed: dict[str, bytes | None] = {}
+        self._changes: dict[str, bytes | None] = {}
+
+    def take(self, key: str, value: bytes | None) -> None:
+        """Apply a record."""
+        if key != _SEAL:
+            self._hash ^= _hash(key, self._written(key)) ^ _hash(key, value)
+            self._unsealed[key] = value
+            return
+        try:
+            seal = json.loads(value or b"")
+            generation, self.is_broken = int(seal["generation"]), int(seal["hash"], 16) != self._hash
+        except (ValueError, LookupError, TypeError, OverflowError):
+            self.is_broken = True
+        if not self.is_broken:
+            self.generation = generation
+            self.entries.update((name, entry) for name, entry in self._unsealed.items() if entry is not None)
+            for name in (name for name, entry in self._unsealed.items() if entry is None):
+                self.entries.pop(name, None)
+            self._changes |= self._unsealed
+            self._unsealed = {}
+
+    def changes(self) -> dict[str, bytes | None]:
+        """The sealed changes since the last call."""
+        changes, self._changes = self._changes, {}
+        return changes
+
+    def update(self, changed: Entries, generation: int, *, always: bool = False) -> dict[str, bytes | None]:
+        """Apply changes, and return the records to write, the seal last. Unless `always`, none if nothing changes."""
+        records = {key: value for key, value in changed.items() if value != self._written(key)}
+        if records or always or self._unsealed or self.is_broken or self.generation is None:
+            for key, value in records.items():
+                self.take(key, value)
+            records[_SEAL] = json.dumps({"generation": generation, "hash": f"{self._hash:x}"}).encode()
+            self.take(_SEAL, records[_SEAL])
+        return records
+
+    def replacing(self, entries: Mapping[str, bytes | None]) -> Entries:
+        """The changes that leave exactly these entries."""
+        return {**dict.fromkeys(self.entries), **dict.fromkeys(self._unsealed), **entries}
+
+    def _written(self, key: str) -> bytes | None:
+        return self._unsealed.get(key, self.entries.get(key))
+
+
+def _hash(key: str, value: bytes | None) -> int:
+    return 0 if value is None else int.from_bytes(hashlib.blake2b(b"%b/%b" % (key.encode(), value)).digest()[:16])
+
+
+class InterestsTopic(Announcements):
+    """What the topic `interests` of a site holds, with its aggregated table."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.table = SealedTable()
+        self.seen: dict[str, bytes | None] = {}
+        """For each neighbour the generation of its table that the site has copied, as a decimal number."""
+
+    def take(self, key: bytes, value: bytes | None) -> str:
+        """See `Announcements.take`."""
+        if key.startswith(TABLE):
+            name = key.removeprefix(TABLE).decode().removesuffix("/0")
+            if name.startswith(_SEEN):
+                self.seen[name.removeprefix(_SEEN)] = value
+            else:
+                self.table.take(name, value)
+        return super().take(key, value)
+
+    def update(self, changed: Entries, generation: int) -> Records:
+        """`SealedTable.update` of the table, as records of the topic."""
+        records = self.table.update(changed, generation)
+        self.table.changes()
+        return [(_key(name), value) for name, value in records.items()]
+
+    def acknowledge(self, neighbour: str, generation: int) -> Records:
+        """The record that tells a neighbour which generation of its table has been copied, unless it is there."""
+        if self.seen.get(neighbour) == (value := str(generation).encode()):
+            return []
+        self.seen[neighbour] = value
+        return [(_key(_SEEN + neighbour), value)]
+
+
+def _key(name: str) -> bytes:
+    return b"%b%b/0" % (TABLE, name.encode())
+
+
+class RoutesTopic:
+    """What the topic `routes` holds: for each neighbour its entries for this site, with its table's generation."""
+
+    def __init__(self, neighbours: Iterable[str]) -> None:
+        self.tables = {neighbour: SealedTable() for neighbour in neighbours}
+
+    def take(self, key: bytes, value: bytes | None) -> str:
+        """Apply a record, unless it is of a former neighbour; returns whose it is. Raises `ValueError`."""
+        neighbour, _, name = key.decode().partition("/")
+        if neighbour in self.tables:
+            self.tables[neighbour].take(name, value)
+        return neighbour
+
+    def update(self, neighbour: str, changed: Entries, generation: int) -> Records:
+        """`SealedTable.update` of a neighbour's table, as records of the topic."""
+        table = self.tables[neighbour]
+        records = table.update(changed, generation, always=generation != table.generation)
+        return [(f"{neighbour}/{name}".encode(), value) for name, value in records.items()]
