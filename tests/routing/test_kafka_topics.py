@@ -18,9 +18,18 @@ FEED = (
 ).encode()
 
 
+BY_SITE = pytest.mark.parametrize("aggregate", [False])
+"""For tests of the queries that all sites hear."""
+
+
 @pytest.fixture
-def sites(cluster: tuple[str, kafka.Line], tmp_path: Path) -> Sites:
-    made = Sites(tmp_path, cluster[0], [("a", "b")])
+def aggregate() -> bool:
+    return True
+
+
+@pytest.fixture
+def sites(cluster: tuple[str, kafka.Line], tmp_path: Path, aggregate: bool) -> Sites:
+    made = Sites(tmp_path, cluster[0], [("a", "b")], aggregate=aggregate)
     made.register("b", ("all", "/*"))
     return made
 

@@ -17,6 +17,8 @@ __all__ = ["cargo"]
 def cargo(settings: SiteSettings, document: Document) -> list[Cargo]:
     """`Router.explain` as a worker that starts now would say it. Raises `KafkaException`."""
     known = status.interests(settings)
+    if (tables := status.link_tables(settings, known)) is not None:
+        return status.link_router(settings, tables).explain(document)
     router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
     for site, announced in known.by_site.items():
         if site != settings.site and site in settings.sites.neighbours:

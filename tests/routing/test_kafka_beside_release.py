@@ -1,0 +1,72 @@
+"""A worker of release f61aa92, built from the git history, runs between two sites of today, and is then upgraded."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from sardonyx import Broker, Document, Subscription
+from sardonyx.routing.kafka import status
+from tests.routing.kafka_sites import Sites, until
+from tests.support.release_build import built
+
+RELEASE = "import sys; sys.path.insert(0, {!r}); from sardonyx.cli import main; main(['route', 'run', sys.argv[1]])"
+TITLES = "for $o in /order where $o/@n > {} return <t>{{count($o/item)}}</t>"
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(2400)
+def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
+    program = RELEASE.format(str(built("f61aa92")))
+    sites = Sites(tmp_path, cluster[0], [("a", "b"), ("b", "old"), ("old", "d")])
+    brokers = {name: Broker() for name in sites.settings}
+    expected = {name: [] for name in sites.settings}
+    turns = iter(range(9))
+
+    def exchange(workers, by_link):
+        """New subscriptions everywhere, then documents from everywhere."""
+        turn = next(turns)
+        for at, name in enumerate(sites.settings):
+            new = [
+                Subscription(f"{name}-{turn}", f"/order[@turn = {turn}][@n = {at}]"),
+                Subscription(f"{name}-count", TITLES.format(4 + at + turn), language="xquery"),
+                Subscription(f"{name}-probe", f"/probe{turn}"),
+            ]
+            sites.register(name, *new)
+            brokers[name].register_many(new)
+        until(lambda: all({n[0] == ">" for n in w.router.wanted} == {by_link} for w in workers.values()), "one form")
+
+        def all_know():
+            probe = Document("probe", f"<probe{turn}/>".encode())
+            for name, settings in sites.settings.items():
+                takers = [taker for taker in status.explain(settings, probe) if taker.link]
+                wanted = len(settings.neighbours) if by_link else len(sites.settings) - 1
+                if [taker.query for taker in takers] != [f"/probe{turn}"] * wanted:
+                    return False
+                sites.publish(name, [Document(f"probe-{turn}-{name}", probe.payload)])
+            return all(len({one for one, _ in sites.heard(name) if f"probe-{turn}" in one}) == 4 for name in brokers)
+
+        until(all_know, "all sites know the new subscriptions")
+        for name in sites.settings:
+            items = "<item>text</item>" * 200
+            payloads = [f"<order turn='{turn}' n='{n}'>{items}</order>".encode() for n in range(12)]
+            documents = [Document(f"{name}-{turn}-{n}", payload) for n, payload in enumerate(payloads)]
+            sites.publish(name, documents)
+            for site, broker in brokers.items():
+                expected[site] += [(one.notification_id, one.result) for one in broker.publish_many(documents)]
+
+        def found(site):
+            heard = (one for one in sites.read(site) if not one["document_id"].startswith("probe"))
+            return sorted((one["notification_id"], one["result"]) for one in heard)
+
+        until(lambda: all(len(found(site)) >= len(expected[site]) for site in expected), "all notifications")
+        assert {site: found(site) for site in expected} == {site: sorted(its) for site, its in expected.items()}
+
+    with sites.running("a", "b", "d") as workers:
+        for is_release in (True, False, True):
+            process = sites.start("old", program=program if is_release else None)
+            exchange(workers, by_link=not is_release)
+            process.send_signal(signal.SIGINT)
+            assert process.wait(120) == 0, sites.errors()
+    assert "ERROR" not in (tmp_path / "errors").read_text()
