@@ -35,6 +35,7 @@ BENCHMARKS = {
     "latency": "matching while another thread registers",
     "areas": "alerts and the areas of subscriptions: who is told",
     "routing": "documents between sites (Diao et al. 2004): links, partitions of a population, wire formats",
+    "aggregation": "routing tables and traffic of 200 and 1,000 simulated sites, beside flooding",
     "sites": "documents between sites on Kafka: latency and costs of a hop",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
