@@ -306,7 +306,7 @@ def _local_name(name: str) -> str:
 
 
 def _edited(query: str, edits: Sequence[_Edit]) -> str:
-    pieces, at = [], 0
+    pieces, at = list[str](), 0
     for start, end, text in sorted(edits):
         pieces += (query[at:start], text)
         at = end

@@ -91,7 +91,7 @@ class Enrichment:
             else:
                 self._added += added
         self._added.sort()
-        pieces, start = [], 0
+        pieces, start = list[str](), 0
         for at, text in self._added:
             pieces += (self._text[start:at], text)
             start = at

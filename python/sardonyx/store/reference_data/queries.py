@@ -110,7 +110,8 @@ class LookupQuery:
                     statement = f"{select} {key} = ANY (%s::{kind}[]) AND {_WITH_VALUE}"
                     result = connection.exec_driver_sql(statement, (_parameter(kind, keys, typed),))
                 with result:
-                    self._key_type = actual = _KEY_TYPES.get(result.cursor.description[2][1], "text")
+                    type_oid: Any = result.cursor.description[2][1]
+                    self._key_type = actual = _KEY_TYPES.get(type_oid, "text")
                     if actual == kind:
                         return [row[:2] for row in result]
                 kind = actual
