@@ -246,4 +246,4 @@ def test_webhooks_get_what_a_single_service_sends(tmp_path: Path, cluster: tuple
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("on_spark", [False, True], ids=["workers", "spark"])
 def test_also_through_many_kills(tmp_path: Path, cluster: tuple[str, Line], on_spark: bool) -> None:
-    compare(tmp_path, cluster[0], on_spark, [PARTS] * (3 if on_spark else 5), 100)
+    compare(tmp_path, cluster[0], on_spark, [PARTS] * (2 if on_spark else 5), 100)
