@@ -18,21 +18,21 @@ from benchmarks.measure import Figure
 from sardonyx import Broker, Document
 from sardonyx.routing.kafka import clients
 
-__all__ = ["run"]
+__all__ = ["cpu_s", "run"]
 
 DEMO = Path(sardonyx.__file__).parent / "demo"
 PER_SECOND = 100
 _TICKS = os.sysconf("SC_CLK_TCK")
 
 
-def _cpu_s(pid: int) -> float:
+def cpu_s(pid: int) -> float:
     """Processor time of a process and of all below it, of which some may end meanwhile."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
         below = " ".join(file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/children")).split()
     except OSError:
         return 0.0
-    return sum(map(int, fields[11:15])) / _TICKS + sum(_cpu_s(int(child)) for child in below)
+    return sum(map(int, fields[11:15])) / _TICKS + sum(cpu_s(int(child)) for child in below)
 
 
 def _matching_us(documents: list[bytes], subscriptions: list[tuple[str, str]]) -> float:
@@ -112,10 +112,10 @@ def run(full: bool) -> Iterator[Figure]:
             read += len(times)
             yield Figure(title, f"{hops}, median", statistics.median(times), "ms", bars[0])
             yield Figure(title, f"{hops}, 99th percentile", times[int(len(times) * 0.99)], "ms", bars[1])
-        before, began = _cpu_s(workers["a"].pid), time.perf_counter()
+        before, began = cpu_s(workers["a"].pid), time.perf_counter()
         _published(sites, documents, count)
         _done(sites, read + count)
-        took, cpu = time.perf_counter() - began, _cpu_s(workers["a"].pid) - before
+        took, cpu = time.perf_counter() - began, cpu_s(workers["a"].pid) - before
         yield Figure(title, "worker, processor time of a document", cpu / count * 1e6, "us", 70)
         yield Figure(title, "of this, matching", _matching_us(documents, [*filters, ("all", "/*")]), "us")
         yield Figure(title, "worker, many at once", count / took, "documents/s", 8_000, at_least=True)
@@ -128,10 +128,10 @@ def run(full: bool) -> Iterator[Figure]:
         stack.callback(spark.terminate)
         # The JVM is warm after some batches.
         for size in (count, count, 4 * count):
-            before, began = _cpu_s(spark.pid), time.perf_counter()
+            before, began = cpu_s(spark.pid), time.perf_counter()
             _published(sites, documents, size)
             read += size
             _done(sites, read)
-            took, cpu = time.perf_counter() - began, _cpu_s(spark.pid) - before
+            took, cpu = time.perf_counter() - began, cpu_s(spark.pid) - before
         yield Figure(title, "Spark, processor time of a document", cpu / size * 1e6, "us", 180)
         yield Figure(title, "Spark, many at once", size / took, "documents/s", 5_000, at_least=True)

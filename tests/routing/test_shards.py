@@ -17,6 +17,7 @@ from sardonyx.routing.shards import Handover, Tickets, match_handed
 from sardonyx.subscriptions.tabular import table_of
 from tests.property.profiles import PROFILE, SEED
 from tests.routing.test_network import SETTINGS, Compared, links
+from tests.routing.test_restructuring import of, orders
 from tests.support.generators.mixed import Mixed
 from tests.support.generators.pick import Pick, RandomPick
 
@@ -70,6 +71,34 @@ def test_networks_with_shards_are_as_one_broker(monkeypatch: pytest.MonkeyPatch,
     assert told > 30
     assert handed["shard"] < handed["possible"]
     assert handed["parts"] if transformations else handed["verdi"]
+
+
+def test_aggregation_shards_and_restructuring_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Sites on the way run steps of the transformations, and shards finish them; a price may make a step fail."""
+    steps: Counter[bool] = Counter()
+    route = ShardedRouter.route
+
+    def counted(router: ShardedRouter, arrived: list[Arrival]) -> list[Record]:
+        steps.update(bool(one.parts and parts.Part.read(one.parts).steps) for one in arrived)
+        return route(router, arrived)
+
+    monkeypatch.setattr(ShardedRouter, "route", counted)
+    for number in range(5):
+        pick = RandomPick(SEED * 1_000_003 + number)
+        network, single = Network(links(pick), SETTINGS, aggregate=True, shards=4), Broker(SETTINGS)
+        sites = tuple(network.routers)
+        made = [Subscription(f"t{at}", of(1 + pick.below(5)), language="xquery") for at in range(8)]
+        for one in [*made, Subscription("day", f"/orders[@day = {pick.of((7, 8, 9))}]")]:
+            single.register(one)
+            network.register(pick.of(sites), one)
+        for root in sites:
+            document = orders(price=pick.of(("2.5", "2.5", "unknown")))
+            delivery, expected = network.publish(root, document), single.publish(document)
+            assert Counter(sum(delivery.notifications.values(), ())) == Counter(expected.notifications)
+            failed = [letter.subscription_id for letter in sum(delivery.dead_letters.values(), ())]
+            assert Counter(failed) == Counter(letter.subscription_id for letter in expected.dead_letters)
+    assert steps[True]
+    assert steps[False]
 
 
 def test_every_record_is_that_of_one_router() -> None:

@@ -11,7 +11,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from rich.table import Column, Table
@@ -26,6 +26,9 @@ from sardonyx.cli.run import load_spark, spark_failures
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
 from sardonyx.system.shutdown import end_within
+
+if TYPE_CHECKING:
+    from sardonyx.routing.kafka.shard_status import ShardsStatus
 
 _END_SECONDS = 10.0
 """A transaction in hand has so long to end."""
@@ -55,19 +58,26 @@ def route() -> None:
               help="Run on Spark, which also joins documents. The folder keeps the progress.")  # fmt: skip
 @click.option("--trigger", type=click.FloatRange(0), default=1.0, show_default=True, metavar="SECONDS",
               help="On Spark, the time between batches.")  # fmt: skip
-def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float) -> None:
+@click.option("--shard", "shards", type=click.IntRange(0), multiple=True, metavar="NUMBER",
+              help="Match the subscriptions of this shard, from 0, instead of routing. May be repeated.")  # fmt: skip
+def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float, shards: tuple[int, ...]) -> None:
     """Route the documents of a site until it is stopped.
 
-    Each document is forwarded to the neighbours that want it, and matched with the subscriptions of this site, in one
-    transaction of Kafka: nothing is lost or doubled, whenever a worker stops. Start as many as you like; they share
-    the work. With --spark start one, and no others.
+    Each document is forwarded to the neighbours that want it, and matched with the subscriptions of this site, in
+    Kafka's transactions: nothing is lost or doubled, whenever a worker stops. Start as many as you like; they share
+    the work. With --spark start one, and no others. With the setting "shards", each shard needs a worker, too.
 
     \b
     Examples:
       sardonyx route run london.yaml
       sardonyx route run london.yaml --metrics 9100
       sardonyx route run london.yaml --spark state/
+      sardonyx route run london.yaml --shard 3
     """
+    if shards and checkpoint is not None:
+        raise click.UsageError(
+            "Spark does not tie a shard to a host: run --spark as the routing stage, and --shard without it"
+        )
     logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
     logging.getLogger("sardonyx").setLevel(logging.INFO)
     _raise_open_file_limit()
@@ -75,11 +85,12 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float)
         runner: Any
         failures: AbstractContextManager[None] = nullcontext()
         if checkpoint is None:
+            from sardonyx.routing.kafka.shard_worker import ShardWorker
             from sardonyx.routing.kafka.worker import Worker
             from sardonyx.system.memory import tune_garbage_collector
 
             tune_garbage_collector()
-            runner = Worker(settings)
+            runner = ShardWorker(settings, shards) if shards else Worker(settings)
         else:
             load_spark()
             from sardonyx.spark.sites.runner import SparkRunner
@@ -228,7 +239,7 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
 @FILE
 @click.pass_context
 def check(context: click.Context, file: Path) -> None:
-    """Say what is wrong with a site: its topics, its neighbours, the links that each of them knows.
+    """Say what is wrong with a site: its topics, its shards, its neighbours, the links that they know.
 
     The exit code is 0 if nothing is wrong, and else 3.
 
@@ -237,9 +248,12 @@ def check(context: click.Context, file: Path) -> None:
       sardonyx route check london.yaml
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka import status
+        from sardonyx.routing.kafka import shard_status, status
 
         problems = list(status.check(settings))
+        # Both would report a Kafka that cannot be reached.
+        if not any(problem.startswith(f"the Kafka of {settings.site} ") for problem in problems):
+            problems += shard_status.check(settings)
         if not problems and not status.has_workers(settings):
             common.warn(f"no worker of {settings.site} is running. Unless the site runs on Spark, nothing is routed")
     for problem in problems:
@@ -256,18 +270,19 @@ def status(file: Path, as_json: bool) -> None:
     """Show how many documents each link has carried, how many wait, and which interests are known where.
 
     "share" is how many of the documents that could have left on a link were wanted there. "waiting there" are those
-    that the neighbour has not read yet.
+    that the neighbour has not read yet. Shards follow, with their sizes and the share of them that documents visit.
 
     \b
     Examples:
       sardonyx route status london.yaml
     """
     with opened(file) as settings:
+        from sardonyx.routing.kafka import shard_status
         from sardonyx.routing.kafka import status as reading
 
-        found = reading.status(settings)
+        found, second = reading.status(settings), shard_status.status(settings)
     if as_json:
-        click.echo(json.dumps(asdict(found)))
+        click.echo(json.dumps(asdict(found) | ({} if second is None else asdict(second))))
         return
     out = common.console()
     out.print(
@@ -286,6 +301,22 @@ def status(file: Path, as_json: bool) -> None:
             _agreed(link.generation_here, link.generation_announced, "unknown: gets everything"),
             _agreed(link.generation_there, found.generation, "unknown there: sends everything"),
         )
+    out.print(table)
+    if second is not None:
+        _print_shards(second)
+
+
+def _print_shards(found: ShardsStatus) -> None:
+    out = common.console()
+    if found.paths is not None:
+        visited = "" if found.visited is None else f"; documents visited {found.visited:.0%} of the shards"
+        out.print(_cell(f"partitioned by {', '.join(found.paths) or 'subscription id'}{visited}"))
+    table = Table("topic", "subscriptions", "in", "waiting", "workers")
+    for queue in found.queues:
+        sizes = (
+            "" if count is None else f"{count:,}" for count in (queue.subscriptions, queue.received, queue.waiting)
+        )
+        table.add_row(queue.name, *sizes, "running" if queue.has_workers else "none")
     out.print(table)
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from sardonyx.errors import MissingExtraError
+from sardonyx.routing.shards import POSSIBLE_VISITS, VISITS
 
 __all__ = ["serve"]
 
 _ABOUT = {
     "from": ("sardonyx_documents_in", "Documents that came from publishers here, or from a neighbouring site.", "link"),
-    "to": ("sardonyx_documents_out", "Documents that a neighbouring site wants.", "link"),
+    "to": ("sardonyx_documents_out", "Documents that a neighbouring site or a shard wants.", "link"),
 }
 
 
@@ -49,7 +50,7 @@ def serve(
                 kind, _, link = name.partition(" ")
                 if link:
                     families[kind].add_metric([site, link], count)
-                else:
+                elif kind not in (VISITS, POSSIBLE_VISITS):
                     results.add_metric([site, kind], count)
             waiting = GaugeMetricFamily(
                 "sardonyx_documents_waiting", "Documents that are not read yet.", labels=["site", "link"]

@@ -7,6 +7,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import groupby
 from typing import Any
 
 from sardonyx.errors import SettingsError
@@ -17,8 +18,9 @@ from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.sizes import SizeLimits
 from sardonyx.routing.records import Arrival, Received, Record, arrivals, dead_letter
 from sardonyx.routing.router import Router
+from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder
 
-__all__ = ["Outbox", "committed", "next_size", "route"]
+__all__ = ["Outbox", "committed", "next_size", "route", "routed"]
 
 AT_ONCE = 1_000
 """Most documents to route at once."""
@@ -35,19 +37,37 @@ _COORDINATOR_MOVING = (
 )
 
 
-def route(router: Router, received: Iterable[Received], sources: Mapping[str, Mapping[str, Any]]) -> list[Record]:
-    """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile."""
-    arrived, refused = arrivals(received, router.site, dict(sources))
-    return _routed(router, arrived) + refused
+def route(
+    router: Router,
+    received: Iterable[Received],
+    sources: Mapping[str, Mapping[str, Any]],
+    handover: Handover | None = None,
+) -> list[Record]:
+    """What records of `documents` and of links lead to; `sources` are this site's, which may change meanwhile.
+
+    With a `handover` the router only forwards, and a second stage gets the documents.
+    """
+    sources = dict(sources)
+    if handover is None:
+        arrived, refused = arrivals(received, router.site, sources)
+        return routed(router, arrived) + refused
+    arrived, refused, lanes = [], [], []
+    for lane, run in groupby(received, lambda one: one.partition):
+        accepted, letters = arrivals(run, router.site, sources)
+        arrived += accepted
+        refused += letters
+        lanes += [lane] * len(accepted)
+    records = routed(forwarder(router), arrived)
+    return records + handover.records(arrived, lanes, records) + refused
 
 
-def _routed(router: Router, arrived: Sequence[Arrival]) -> list[Record]:
+def routed(router: Router, arrived: Sequence[Arrival]) -> list[Record]:
     """What documents lead to; one that the router fails on becomes a dead letter and stops no other."""
     try:
         return router.route(arrived)
     except Exception as error:  # noqa: BLE001  whatever it is
         if len(arrived) > 1:
-            return [record for arrival in arrived for record in _routed(router, [arrival])]
+            return [record for arrival in arrived for record in routed(router, [arrival])]
         # If this fails as well, the fault is not the document's: then it waits until somebody has mended it.
         router.route([Arrival(Document("harmless", b"<harmless/>"))])
         name = arrived[0].document.document_id
@@ -83,14 +103,18 @@ def committed(reader: Consumer, topic: str, partitions: Iterable[int]) -> dict[i
 class Outbox:
     """Writes the records of documents at a site, with the progress of its group."""
 
-    def __init__(self, settings: SiteSettings, names: Sequence[str]) -> None:
+    def __init__(self, settings: SiteSettings, names: Sequence[str], lanes: Mapping[str, int] | None = None) -> None:
         """`names` are those of producers that this process takes over: what others left open under them is undone.
 
-        Raises `KafkaException`.
+        `lanes` are the partition counts of the topics between the stages that it writes to. Raises `KafkaException`.
         """
         self._links = settings.topic("links")
         self._topics = {topic: settings.topic(topic) for topic in ("notifications", "matched", "dead-letters")}
         self._topics |= {f"link.{site}": settings.topic(f"link.{site}") for site in settings.neighbours}
+        self._lanes = dict(lanes or {})
+        self._topics |= {queue: settings.topic(queue) for queue in self._lanes}
+        self._oversized: set[bytes] = set()
+        """Tickets of the open transaction whose document has become a dead letter."""
         cluster = settings.cluster()
         self._sizes = SizeLimits(cluster, self._topics.values())
         self._was_refused = False
@@ -108,18 +132,19 @@ class Outbox:
     ) -> None:
         """Write records, and `places` as what the group of `reader` has read: all or nothing.
 
-        `places` is called with what was written: records `to SITE`, `notifications`, `matched` and `dead-letters`.
-        `check` is called last; if it raises an error, nothing is written. Both are called again if the transaction is
-        retried. Raises `KafkaException`, also if the reader is no longer a member of its group, and `SettingsError` if
-        the broker refuses the metadata of `places`.
+        `places` is called with what was written: records `to SITE`, `to shard.N`, `notifications`, `matched` and
+        `dead-letters`. `check` is called last; if it raises an error, nothing is written. Both are called again if the
+        transaction is retried. Raises `KafkaException`, also if the reader is no longer a member of its group, and
+        `SettingsError` if the broker refuses the metadata of `places`.
         """
         batch = list(records)
         self._sizes.reset()
         while True:
-            self._was_refused = False
+            self._was_refused, self._oversized = False, set()
             try:
                 with clients.transaction(self._producer):
                     counts = Counter(map(self._send, batch))
+                    del counts["verdicts"]
                     clients.commit_with(self._producer, reader, places(counts))
                     check()
                 return
@@ -148,19 +173,27 @@ class Outbox:
     def _send(self, record: Record) -> str:
         """Hand a record to the producer, or a dead letter for one that is too large; returns what to count it as."""
         topic, key, value, headers = record
+        more: dict[str, Any] = {"headers": list(headers)}
+        ticket = None
+        if topic not in self._topics:
+            topic, _, lane = topic.partition(LANE)
+            more["partition"], ticket = int(lane) % self._lanes[topic], dict(headers).get(TICKET)
+            if ticket in self._oversized:
+                return "verdicts"
         name = self._topics[topic]
         size = self._sizes.compressed(name, record)
         if size is None:
-            clients.send(self._producer, name, value, key, headers=list(headers))
+            clients.send(self._producer, name, value, key, **more)
         elif topic == "dead-letters":
             _, key, value, _ = _shortened(record)
             clients.send(self._producer, name, value, key)
         elif size <= self._sizes.limit(name):
-            report = partial(self._delivered, name, size)
-            clients.send(self._producer, name, value, key, headers=list(headers), on_delivery=report)
+            clients.send(self._producer, name, value, key, on_delivery=partial(self._delivered, name, size), **more)
         else:
+            if ticket is not None:
+                self._oversized.add(ticket)
             return self._send(_too_large(record, f"{size:,} bytes for {name}, which takes {self._sizes.limit(name):,}"))
-        return f"to {topic.removeprefix('link.')}" if topic.startswith("link.") else topic
+        return f"to {topic.removeprefix('link.')}" if topic.startswith(("link.", "shard.")) else topic
 
     def _delivered(self, topic: str, size: int, error: KafkaError | None, _: Message) -> None:
         """A compressed size is an estimate: if the broker disagrees, the transaction is retried with a dead letter."""

@@ -14,6 +14,7 @@ from contextlib import closing
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.shards import TICKET
 
 __all__ = ["foreign_group", "foreign_topics"]
 
@@ -27,6 +28,7 @@ _FORMATS = {
     "interests": (rb"(~\w*|[\w-]+)(/\d+)?", rb'\{"(generation|query)": |\[\{"subscription_id": '),
     "routes": (rb"[\w-]+/\w*", rb'\{"(generation|query)": '),
     "links": (rb"progress", rb"\{"),
+    "partitioning": (rb"[0-9a-f]+", rb'\{"buckets":'),
 }
 """Patterns of the key and of the start of the value. The other topics hold documents, which have our headers."""
 
@@ -100,6 +102,6 @@ def _sample(reader: Consumer, topics: dict[str, str]) -> list[str]:
 
 def _is_ours(kind: str, message: Message) -> bool:
     if kind not in _FORMATS:
-        return "root-site" in dict(clients.received(message).headers or ())
+        return (TICKET if kind == "verdicts" else "root-site") in dict(clients.received(message).headers or ())
     key, value = _FORMATS[kind]
     return bool(re.fullmatch(key, message.key() or b"", re.DOTALL) and re.match(value, message.value() or b""))

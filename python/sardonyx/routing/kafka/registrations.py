@@ -31,6 +31,10 @@ __all__ = [
     "write_hosts",
 ]
 
+_SHORTEST_MS, _LONGEST_MS = 30_000, 900_000
+"""Bounds of a transaction's timeout; the second is Kafka's default `transaction.max.timeout.ms`."""
+_RECORDS_PER_MS = 10
+
 
 class Source(Settings, frozen=True):
     """Somebody who publishes at a site; all sites know of it.
@@ -85,12 +89,18 @@ def _said(row: Mapping[str, Any]) -> dict[str, Any]:
 
 def _write(settings: SiteSettings, records: Iterable[tuple[str, str, Mapping[str, Any] | None]]) -> None:
     require_registrations(settings)
+    encoded = [
+        (f"{kind}/{name}", None if value is None else json.dumps(value).encode()) for kind, name, value in records
+    ]
+    # The timeout of a transaction is also how long a writer that dies holds up all readers of the topic.
+    timeout_ms = min(_SHORTEST_MS + len(encoded) // _RECORDS_PER_MS, _LONGEST_MS)
+    cluster = {"transaction.timeout.ms": timeout_ms, **settings.cluster()}
     # A name of its own for each call, so that people who register at the same time do not stop each other.
-    writer = clients.producer(settings.cluster(), clients.unique_id(f"{settings.group}-registrations"))
+    writer = clients.producer(cluster, clients.unique_id(f"{settings.group}-registrations"))
     with clients.transaction(writer):
         topic = settings.topic("registrations")
-        for kind, name, value in records:
-            clients.send(writer, topic, None if value is None else json.dumps(value).encode(), f"{kind}/{name}")
+        for key, value in encoded:
+            clients.send(writer, topic, value, key)
 
 
 def write_hosts(settings: SiteSettings, writer: clients.Producer, hosts: Mapping[str, str]) -> None:

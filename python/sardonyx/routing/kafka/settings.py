@@ -14,7 +14,7 @@ from pydantic_core import PydanticCustomError
 from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
-from sardonyx.settings import Limits, Settings
+from sardonyx.settings import BrokerSettings, Limits, Settings
 
 __all__ = ["TOPICS", "SiteSettings"]
 
@@ -29,6 +29,11 @@ TOPICS: Mapping[str, str] = {
     "links": "how far the links have been read; its partitions divide them among the workers",
 }
 """The topics of each site; and there is a topic `link.SITE` for each neighbour."""
+
+_SHARDED = {
+    "verdicts": "what shards say of a document, so that `matched` and `dead-letters` get it once",
+    "partitioning": "which subscriptions belong to which shard",
+}
 
 _NAME = r"[a-zA-Z0-9_-]+"
 _VARIABLE = re.compile(r"\$\{(\w+)\}")
@@ -79,6 +84,13 @@ class SiteSettings(Settings, frozen=True):
         description="Announce to each neighbour only what is not covered. If any site turns it off, lacks the topic "
         "`routes` or runs version 0.1, every site holds the ids and queries of all sites.",
     )
+    shards: int | None = Field(
+        default=None,
+        ge=2,
+        le=256,
+        description="Into how many shards the subscriptions of this site are partitioned. Each needs workers of its "
+        "own, `route run --shard N`, which load only its subscriptions. None: every worker loads all.",
+    )
     limits: Limits = Field(default_factory=Limits, description="What a document and a query may cost.")
     notification_ids: IdRule | None = Field(
         default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
@@ -125,6 +137,14 @@ class SiteSettings(Settings, frozen=True):
         """The consumer group of this site's workers."""
         return f"sardonyx-{self.site}"
 
+    def stage_group(self, queue: str) -> str:
+        """The consumer group that reads the topic `shard.N` or `verdicts`."""
+        return f"{self.group}.{queue}"
+
+    def for_broker(self) -> BrokerSettings:
+        """The settings of the brokers that hold this site's subscriptions."""
+        return BrokerSettings(limits=self.limits, notification_ids=self.notification_ids)
+
     def link_group(self, site: str | None = None) -> str:
         """The group by which a site, by default this one, is known in the Kafka of its neighbours."""
         return f"sardonyx-{site or self.site}-link"
@@ -137,10 +157,18 @@ class SiteSettings(Settings, frozen=True):
         """What a topic is called in the Kafka of a site, by default of this one."""
         return self.topics.replace("{site}", site or self.site).replace("{topic}", topic)
 
+    def topic_kinds(self) -> dict[str, str]:
+        """The topics of this site without the `topics` pattern, with what each is for."""
+        links = {f"link.{site}": f"what {site} wants; it reads this" for site in self.neighbours}
+        if self.shards is None:
+            second = {"shard.0": "documents that wait for transformations; without it, forwarding waits for them"}
+            return {**TOPICS, **links, **(second if links else {})}
+        shards = {f"shard.{shard}": f"documents for shard {shard}" for shard in range(self.shards)}
+        return {**TOPICS, **links, **shards, **_SHARDED}
+
     def own_topics(self) -> dict[str, str]:
         """The topics of this site by what they are called, with what each is for."""
-        named = {self.topic(name): about for name, about in TOPICS.items()}
-        return named | {self.topic(f"link.{site}"): f"what {site} wants; it reads this" for site in self.neighbours}
+        return {self.topic(kind): about for kind, about in self.topic_kinds().items()}
 
     def cluster(self, site: str | None = None) -> dict[str, Any]:
         """The settings of librdkafka for the Kafka of a site; raises `SettingsError` for a variable that is not set."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 
 import pyarrow as pa
@@ -10,9 +11,11 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.model import Subscription
 from sardonyx.routing.kafka.clients import LOG
+from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.planner import Planner
 from sardonyx.subscriptions import tabular
 
-__all__ = ["LocalSubscriptions"]
+__all__ = ["LocalSubscriptions", "SampledSubscriptions", "held_by_router"]
 
 
 class LocalSubscriptions:
@@ -20,15 +23,30 @@ class LocalSubscriptions:
 
     def __init__(self, site: str, broker: Broker, population: Broker | None = None) -> None:
         """`broker` gets no joins; `population`, if it is given, gets everything."""
-        self._site, self._broker, self._population = site, broker, population
+        self._site, self.broker, self._population = site, broker, population
         self.joins: set[str] = set()
         """Joins that are registered here, which `broker` lacks."""
+        self.transformations: set[str] = set()
+        """The transformations in `broker`."""
+        self.version = 0
+        """The offset in `registrations` before which all is applied; whoever calls `apply` sets it."""
+
+    def wait_for(self, version: int, patience_s: float) -> bool:
+        """Wait on another thread until `version` is reached; False if it takes longer."""
+        deadline = time.monotonic() + patience_s
+        while self.version < version and time.monotonic() < deadline:
+            time.sleep(0.005)
+        return self.version >= version
 
     def apply(self, changed: Mapping[str, Subscription | None]) -> None:
         """Register or replace subscriptions by id, and remove those that are None."""
         table = tabular.from_records((one, None) for one in changed.values() if one is not None).table
+        self.transformations.difference_update(
+            [name for name, one in changed.items() if one and one.language != "xquery"]
+        )
+        self.transformations.update(name for name, one in changed.items() if one and one.language == "xquery")
         # New ones first: who replaces a subscription by another one hears of a document twice rather than never.
-        reports = [self._broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")))]
+        reports = [self.broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")))]
         if self._population is not None:
             reports.append(self._population.register_many(table))
         # `register` writes nothing that is refused. If somebody else did, a former one of its id is gone from the
@@ -38,7 +56,8 @@ class LocalSubscriptions:
         gone = [name for name, one in changed.items() if one is None or name in refused]
         joins = table.filter(pc.equal(table["language"], "xscl"))["subscription_id"].to_pylist()
         self.joins = (self.joins - changed.keys()) | set(joins)
-        self._broker.unregister([*gone, *joins])
+        self.transformations.difference_update(gone)
+        self.broker.unregister([*gone, *joins])
         if self._population is not None:
             self._population.unregister(gone)
         elif joins:
@@ -48,3 +67,29 @@ class LocalSubscriptions:
             )  # fmt: skip
         for problem in dict.fromkeys(str(each) for report in reports for each in (*report.refused, *report.warnings)):
             LOG.warning("%s: %s", self._site, problem)
+
+
+class SampledSubscriptions(LocalSubscriptions):
+    """For the routing stage of a site with shards: `broker` stays empty, and a `Planner` keeps a sample."""
+
+    def __init__(self, site: str, broker: Broker, population: Broker | None, shards: int) -> None:
+        super().__init__(site, broker)
+        self.planner = Planner(shards)
+        self._joining = LocalSubscriptions(site, Broker(broker.settings), population)
+
+    def apply(self, changed: Mapping[str, Subscription | None]) -> None:
+        """Sample subscriptions by id; `population` gets all, since filters may want what joins publish."""
+        joins = {name: one for name, one in changed.items() if one is not None and one.language == "xscl"}
+        self.planner.apply({name: None if name in joins else one for name, one in changed.items()})
+        if self._joining._population is not None:
+            self._joining.apply(changed)
+        elif joins or self.joins:
+            self._joining.apply({name: joins.get(name) for name in changed})
+        self.joins = self._joining.joins
+
+
+def held_by_router(settings: SiteSettings, broker: Broker, population: Broker | None = None) -> LocalSubscriptions:
+    """What the routing stage of a site keeps of its subscriptions."""
+    if settings.shards is None:
+        return LocalSubscriptions(settings.site, broker, population)
+    return SampledSubscriptions(settings.site, broker, population, settings.shards)

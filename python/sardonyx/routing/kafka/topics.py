@@ -12,7 +12,7 @@ from sardonyx.routing.kafka.announcements import PART_BYTES
 from sardonyx.routing.kafka.clients import LOG
 from sardonyx.routing.kafka.ownership import foreign_group, foreign_topics
 from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
-from sardonyx.routing.kafka.settings import TOPICS, SiteSettings
+from sardonyx.routing.kafka.settings import SiteSettings
 
 __all__ = [
     "create_topics",
@@ -23,10 +23,13 @@ __all__ = [
     "topic_problems",
 ]
 
-_TABLES = ("registrations", "interests", "routes")
+_TABLES = ("registrations", "interests", "routes", "partitioning")
+_HEADER_BYTES = 16_384
+"""Room for the headers that a document gets between the stages."""
 _UNLIMITED = 3 * 10**12
 """A retention of 95 years or 3 TB, or more, is another way to say -1."""
 _COMPACT = {"cleanup.policy": "compact"}
+_DELETE = {"cleanup.policy": "delete"}
 _CONFIGS = {
     **dict.fromkeys(_TABLES, _COMPACT),
     # Only the newest snapshot counts, and Kafka never compacts the active segment.
@@ -39,7 +42,8 @@ def requirements(settings: SiteSettings) -> dict[str, str]:
     needs = dict.fromkeys(_TABLES, "cleanup.policy=compact, 1 partition")
     needs["links"] = "cleanup.policy=compact, as many partitions as documents"
     needs |= dict.fromkeys(_links(settings), "cleanup.policy=delete")
-    return {settings.topic(kind): text for kind, text in needs.items()}
+    needs |= dict.fromkeys(_queues(settings), "cleanup.policy=delete, as many partitions as documents")
+    return {settings.topic(kind): text for kind, text in needs.items() if kind in settings.topic_kinds()}
 
 
 def create_topics(settings: SiteSettings, partitions: int = 1, replicas: int = -1) -> list[str]:
@@ -50,14 +54,17 @@ def create_topics(settings: SiteSettings, partitions: int = 1, replicas: int = -
     """
     there = _partition_counts(settings)
     _refuse(list(foreign_topics(settings, there)))
+    counts, configs = dict.fromkeys(_TABLES, 1), dict(_CONFIGS)
+    if queues := [kind for kind in _queues(settings) if kind not in there and "documents" in there]:
+        # A running site gets them later, and they must not narrow what it can do.
+        counts |= dict.fromkeys(queues, there["documents"])
+        found = clients.topic_configs(settings.cluster(), map(settings.topic, ("documents", "matched")))
+        if sizes := [int(config["max.message.bytes"]) for config in found.values()]:
+            room = {"max.message.bytes": str(min(max(sizes) + _HEADER_BYTES, 2**31 - 1))}
+            configs |= dict.fromkeys(queues, _DELETE | room)
     missing = [
-        NewTopic(
-            settings.topic(kind),
-            1 if kind in _TABLES else partitions,
-            replicas,
-            config=_CONFIGS.get(kind, {"cleanup.policy": "delete"}),
-        )
-        for kind in (*TOPICS, *_links(settings))
+        NewTopic(settings.topic(kind), counts.get(kind, partitions), replicas, config=configs.get(kind, _DELETE))
+        for kind in settings.topic_kinds()
         if kind not in there
     ]
     if missing:
@@ -91,7 +98,8 @@ def require_registrations(settings: SiteSettings) -> None:
 def topic_problems(settings: SiteSettings) -> Iterator[str]:
     """Why a site cannot run on its topics; lesser risks are logged as warnings. Raises `KafkaException`."""
     there = _partition_counts(settings)
-    if missing := [settings.topic(kind) for kind in (*TOPICS, *_links(settings)) if kind not in {*there, "routes"}]:
+    optional = {"routes"} if settings.shards else {"routes", "shard.0"}
+    if missing := [settings.topic(kind) for kind in settings.topic_kinds() if kind not in {*there, *optional}]:
         yield (
             f"the Kafka of {settings.site} has no topic {', '.join(missing)}, or its ACLs hide it; "
             "`sardonyx route topics FILE --create` creates missing topics"
@@ -109,6 +117,13 @@ def topic_problems(settings: SiteSettings) -> Iterator[str]:
             yield _expires(topic, configs[kind])
         elif kind in there and kind not in configs:
             LOG.warning("cannot check that %s has cleanup.policy=compact without the ACL DescribeConfigs", topic)
+    for kind in _queues(settings):
+        if "compact" in configs.get(kind, _DELETE)["cleanup.policy"]:
+            yield f"the topic {settings.topic(kind)} needs cleanup.policy=delete: compaction would drop unread records"
+    if len({there[kind] for kind in _queues(settings) if kind in there}) > 1:
+        LOG.warning(
+            "the topics of all shards need equally many partitions, or repartitioning may reorder notifications"
+        )
     for risk in _risks(settings, there, configs):
         LOG.warning("%s", risk)
 
@@ -136,7 +151,8 @@ def _risks(settings: SiteSettings, there: Mapping[str, int], configs: Mapping[st
             "cleanup.policy=delete"
         )
     limits = {kind: int(config["max.message.bytes"]) for kind, config in configs.items()}
-    needed = dict.fromkeys(("matched", *links), limits.get("documents", 0)) | dict.fromkeys(_TABLES[1:], PART_BYTES)
+    needed = dict.fromkeys(("matched", *links, *_queues(settings)), limits.get("documents", 0))
+    needed |= dict.fromkeys(_TABLES[1:], PART_BYTES)
     for kind, size in needed.items():
         if limits.get(kind, size) < size:
             yield f"{settings.topic(kind)} may refuse large records: raise its max.message.bytes to {size}"
@@ -173,10 +189,14 @@ def _links(settings: SiteSettings) -> list[str]:
     return [f"link.{site}" for site in settings.neighbours]
 
 
+def _queues(settings: SiteSettings) -> list[str]:
+    return [kind for kind in settings.topic_kinds() if kind.startswith("shard.") or kind == "verdicts"]
+
+
 def _partition_counts(settings: SiteSettings) -> dict[str, int]:
     """Of each of the site's topics that exists, by its name without the `topics` pattern."""
     there = clients.admin(settings.cluster()).list_topics(timeout=clients.WAIT_S).topics
-    names = {kind: settings.topic(kind) for kind in (*TOPICS, *_links(settings))}
+    names = {kind: settings.topic(kind) for kind in settings.topic_kinds()}
     return {kind: len(there[topic].partitions) for kind, topic in names.items() if topic in there}
 
 

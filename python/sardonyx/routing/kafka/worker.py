@@ -2,6 +2,7 @@
 
 The workers of a site are one consumer group. Its generation keeps a worker that has lost its partitions from committing
 anything; names of producers that belong to partitions undo at once what a worker that died has left open.
+Where the `Dispatcher` hands documents to a second stage, that commits their notifications.
 """
 
 from __future__ import annotations
@@ -12,20 +13,21 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 
 from sardonyx.broker import Broker
-from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.links import Ends, Link
+from sardonyx.routing.kafka.membership import AGAIN_S, IDLE_S, check_fenced
 from sardonyx.routing.kafka.outbox import Outbox, committed, next_size, route
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.subscriptions import held_by_router
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import Received
 from sardonyx.routing.router import Router
-from sardonyx.settings import BrokerSettings
 
 __all__ = ["Worker"]
 
@@ -33,12 +35,8 @@ POLL_S = 0.005
 """How long to wait for documents of this site before looking at the links."""
 HOLDING_POLL_S = 0.001
 """The same while a link is about to hand over records."""
-IDLE_S = 1.0
-"""After so long without documents, offsets move past transaction markers, whose deletion would look like a loss."""
 LAG_S = 0.5
 """How often the lag is computed."""
-AGAIN_S = 1.0
-"""How long to wait before joining the group again after an error."""
 
 
 class Worker:
@@ -47,14 +45,22 @@ class Worker:
     def __init__(self, settings: SiteSettings) -> None:
         """Raises `SettingsError` and `confluent_kafka.KafkaException`, also where topics are missing."""
         self.settings = settings
-        broker = Broker(BrokerSettings(limits=settings.limits, notification_ids=settings.notification_ids))
-        self.router = Router(settings.site, settings.sites, broker)
-        self.control = Control(settings, self.router)
-        self.progress = Progress()
-        """What this worker has done since it began, and how far it has read the links."""
-        self.lag: Mapping[str, int] = {}
-        """How many documents wait, `here` and at each neighbour."""
+        self.router = Router(settings.site, settings.sites, Broker(settings.for_broker()))
+        self.control = Control(settings, self.router, subscriptions=held_by_router(settings, self.router.broker))
+        self.dispatcher = Dispatcher(settings, self.control.subscriptions, lambda: self.control.leads)
+        self._routed = Progress()
+        self._unread: Mapping[str, int] = {}
         self._stop = threading.Event()
+
+    @property
+    def progress(self) -> Progress:
+        """What this worker has done since it began."""
+        return self._routed.moved({}, self.dispatcher.counts)
+
+    @property
+    def lag(self) -> Mapping[str, int]:
+        """How many documents wait: `here`, at each neighbour, and for the second stage."""
+        return {**self._unread, **self.dispatcher.lag}
 
     def stop(self) -> None:
         """Let the transaction in hand end, and leave the group."""
@@ -73,35 +79,26 @@ class Worker:
             "%s: started, waits for partitions; a dead worker's are free after session.timeout.ms", self.settings.site
         )
         try:
+            self.dispatcher.start()
             while not self._stop.is_set():
                 membership = _Membership(self, catalog)
                 try:
                     while not self._stop.is_set():
                         self.control.check()
+                        self.dispatcher.tend()
                         if topics := watch.recreated():
                             raise recreated_error(topics)
                         membership.step()
                     membership.flush()
                 except KafkaException as error:
-                    self._check_fenced(error.args[0])
+                    check_fenced(self.settings.site, error.args[0])
                     LOG.warning("%s: %s; joining again", self.settings.site, error.args[0].str())
                     self._stop.wait(AGAIN_S)
                 finally:
                     membership.close()
         finally:
+            self.dispatcher.close()
             self.control.close()
-
-    def _check_fenced(self, error: KafkaError) -> None:
-        """Joining again would fence the other worker in turn, forever."""
-        # A consumer reports it as a fatal error, with the cause in its text only.
-        if (
-            error.code() == KafkaError.FENCED_INSTANCE_ID
-            or KafkaError(KafkaError.FENCED_INSTANCE_ID).str() in error.str()
-        ):
-            raise SettingsError(
-                f"another worker of {self.settings.site} has joined with the same group.instance.id: give each worker "
-                "its own, for example `group.instance.id: ${WORKER_ID}`"
-            )
 
 
 class _Membership:
@@ -167,14 +164,14 @@ class _Membership:
             try:
                 self._commit(received)
             except KafkaException:
-                self._worker.lag = self._waiting(received)
+                self._worker._unread = self._waiting(received)
                 raise
         now = time.monotonic()
         if now >= self._flush_at:
             self.flush()
         if now >= self._lag_at:
             self._lag_at = now + LAG_S
-            self._worker.lag = self._waiting([])
+            self._worker._unread = self._waiting([])
             for link in self._links:
                 link.tell(self._positions.get(link.name, {}))
 
@@ -209,7 +206,8 @@ class _Membership:
         group = self._settings.group
         self._seats = seats = [number for topic, number in mine if topic == self._tokens]
         names = [f"{group}-{number}" for number in seats] or [f"{group}-documents-{number}" for _, number in mine]
-        self._outbox = Outbox(self._settings, names)
+        self._outbox = Outbox(self._settings, names, self._worker.dispatcher.lanes)
+        self._worker.dispatcher.begin()
         self._ledger = Ledger(self._settings, reader)
         count = self._ledger.partitions
         # Of all partitions of `links`: Spark, and workers with another partition count, have written to other ones.
@@ -228,7 +226,8 @@ class _Membership:
         )
         self._worker.control.leads = 0 in seats
         shown = ", ".join(map(str, numbers))
-        known = f"{len(self._worker.router.broker):,}"
+        shards = self._settings.shards
+        known = f"{len(self._worker.router.broker):,}" if shards is None else f"in {shards} shards"
         LOG.info("%s: partitions %s of documents; subscriptions: %s", self._settings.site, shown or "none", known)
 
     def _commit(self, received: list[Received]) -> None:
@@ -250,20 +249,23 @@ class _Membership:
         origins = Counter(one.neighbour for one in received)
         read = Counter({f"from {site or 'here'}": count for site, count in origins.items()})
         confirmations = self._catalog.request([self._documents]) if offsets else {}
+        handover = self._worker.dispatcher.handover() if received else None
 
         def places(written: Counter[str]) -> list[TopicPartition]:
             if any(str(found.result().topic_id) != self._topic_id for found in confirmations.values()):
                 raise recreated_error([self._documents])
             counted.counts = read + written
+            if handover is not None:
+                counted.counts += handover.counts(len(received), written)
             here = [TopicPartition(self._documents, number, after, self._topic_id) for number, after in offsets.items()]
             return here + [ledger.stage(number, step, outbox.snapshot) for number, step in steps.items()]
 
-        records = route(self._worker.router, received, self._worker.control.sources) if received else []
+        records = route(self._worker.router, received, self._worker.control.sources, handover) if received else []
         outbox.commit(records, self._reader, places)
         ledger.accept()
         if received:
             self._most = next_size(len(received), len(records))
-        self._worker.progress = self._worker.progress.moved({}, counted.counts)
+        self._worker._routed = self._worker._routed.moved({}, counted.counts)
 
 
 def _advance(offsets: dict[int, int], ends: Ends) -> dict[int, int]:

@@ -2,6 +2,7 @@
 
 It reads and commits what the workers read and commit, in one transaction a batch. So a batch that Spark repeats after a
 crash is recognised by what was read, a lost checkpoint loses and doubles nothing, and a site can change between both.
+With the setting `shards` it is the routing stage, and runs the joins.
 """
 
 from __future__ import annotations
@@ -31,13 +32,15 @@ from sardonyx.routing.kafka import SiteSettings, clients
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
 from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
+from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.ledger import Ledger, document_offsets
 from sardonyx.routing.kafka.outbox import Outbox, committed
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.status import has_workers
+from sardonyx.routing.kafka.subscriptions import held_by_router
 from sardonyx.routing.kafka.topics import require_topics
 from sardonyx.routing.records import notification, refusal
-from sardonyx.settings import BrokerSettings
+from sardonyx.routing.shards import Handover
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
@@ -99,10 +102,12 @@ class SparkRunner:
         self._stop = threading.Event()
         self._spark = spark or local_session(settings=CONNECTOR)
         self._query: Any = None
-        broker = BrokerSettings(limits=settings.limits, notification_ids=settings.notification_ids)
+        broker = settings.for_broker()
         self._population = Broker(broker)
         self._router = Router(settings.site, settings.sites, Broker(broker))
-        self._control = Control(settings, self._router, self._population)
+        subscriptions = held_by_router(settings, self._router.broker, self._population)
+        self._control = Control(settings, self._router, subscriptions=subscriptions)
+        self._dispatcher = Dispatcher(settings, subscriptions, lambda: True, defers=False)
         self._indexes: dict[str, tuple[int, ShippedIndex]] = {}
         self._joins = BatchJoins(
             self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
@@ -139,6 +144,8 @@ class SparkRunner:
             self._open_spark_sockets()
             self._control.leads = True
             self._control.start()
+            self._dispatcher.start()
+            self._dispatcher.drain(self._stop)
             while not self._stop.is_set():
                 if (reason := self._stream()) is not None:
                     clients.LOG.warning("%s: %s; restarting from the committed offsets", self.settings.site, reason)
@@ -147,6 +154,7 @@ class SparkRunner:
             if not self._stop.is_set():
                 raise
         finally:
+            self._dispatcher.close()
             self._control.close()
             self._reader.close()
 
@@ -175,6 +183,7 @@ class SparkRunner:
         try:
             while not self._stop.is_set() and not self._query.awaitTermination(POLL_S):
                 self._control.check()
+                self._dispatcher.tend()
                 if topics := [topic for watch in watches for topic in watch.recreated()]:
                     return f"the topic {', '.join(topics)} was deleted and re-created"
                 if not self._refresh():
@@ -193,7 +202,7 @@ class SparkRunner:
 
     def _connect(self) -> None:
         """Abort what a former runner left open, and load what was committed, by Spark or by workers."""
-        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"])
+        self._outbox = Outbox(self.settings, [f"{self.settings.group}-spark"], self._dispatcher.lanes)
         self._inputs = find_inputs(self.settings, self._catalog)
         # Before anything else reads them, so that no change goes unnoticed.
         topics = map(self.settings.topic, ("documents", "links"))
@@ -306,7 +315,7 @@ class SparkRunner:
                 self._confirm_inputs()
                 is_whole = routed.null_count == 0
                 joined = self._joined(batch, batch_id, task) if has_joins and is_whole else []
-                self._commit(routed.drop_null(), joined, batch_id if is_whole else None)
+                self._commit(routed.drop_null(), joined, batch_id if is_whole else None, task.handover)
         finally:
             if has_joins:
                 batch.unpersist()
@@ -323,6 +332,7 @@ class SparkRunner:
             sources=dict(self._control.sources),
             needs=dict(self._router.needs),
             positions={site: dict(offsets) for site, offsets in self._offsets.items()},
+            handover=self._dispatcher.handover(),
         )
 
     def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask) -> list[Record]:
@@ -339,7 +349,9 @@ class SparkRunner:
         unpin(self._home, batch_id if needed is None else needed)
         return [_record(row) for row in rows]
 
-    def _commit(self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None) -> None:
+    def _commit(
+        self, routed: pa.ChunkedArray, joined: list[Record], batch_id: int | None, handover: Handover | None = None
+    ) -> None:
         """Write what `RouteTask.records` has returned, and how far that is; `batch_id` if it ends the batch."""
         if not len(routed) and not joined and time.monotonic() < self._refresh_at:
             return
@@ -364,6 +376,8 @@ class SparkRunner:
         def places(written: Counter[str]) -> list[TopicPartition]:
             """Of all partitions: those that have not advanced may have expired."""
             here = read[documents.site].items()
+            if handover is not None:
+                written = written + handover.counts(counts.total(), written)
             steps = [Progress(positions, counts + written, batches), *[Progress()] * (self._ledger.partitions - 1)]
             staged[:] = (TopicPartition(documents.topic, number, end, documents.topic_id) for number, end in here)
             staged.extend(self._ledger.stage(number, step, self._outbox.snapshot) for number, step in enumerate(steps))

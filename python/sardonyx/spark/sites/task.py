@@ -18,6 +18,7 @@ from sardonyx.notification_ids import IdRule
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka.outbox import next_size, route
 from sardonyx.routing.records import Received, arrivals
+from sardonyx.routing.shards import Handover
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import IndexReference
@@ -57,6 +58,8 @@ class RouteTask:
     positions: Mapping[str, Mapping[int, int]] = field(default_factory=dict)
     """By site (`here` for this one) and partition what is next; earlier records have been routed."""
     notification_ids: IdRule | None = None
+    handover: Handover | None = None
+    """For a site with shards, whose workers match."""
 
     def records(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """What documents lead to, some documents a row, and a null if there are more than fit.
@@ -72,7 +75,7 @@ class RouteTask:
             while documents and not is_full:
                 part = _first(documents, most, room)
                 documents = documents[len(part) :]
-                records = route(self._router(), part, self.sources)
+                records = route(self._router(), part, self.sources, self.handover)
                 most = next_size(len(part), len(records))
                 reached: dict[tuple[str, int], tuple[int, int]] = {}
                 for one in part:

@@ -1,0 +1,137 @@
+"""`Queues`: the topics between the stages of a site, `shard.N` and `verdicts`, as any process can see them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from confluent_kafka import ConsumerGroupTopicPartitions
+from confluent_kafka.admin import OffsetSpec  # type: ignore[attr-defined]
+
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.clients import KafkaException, TopicPartition
+from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.records import Received
+
+__all__ = ["Position", "Queues", "runs_on"]
+
+
+@dataclass(frozen=True, slots=True)
+class Position:
+    """What the group of a stage has committed for one partition."""
+
+    offset: int | None = None
+    counts: Counter[str] = field(default_factory=Counter)
+    """The records written so far, by topic."""
+    replay: int | None = None
+    """The offset from which the stage restores its state."""
+    topic_id: str = ""
+
+    @classmethod
+    def of(cls, place: TopicPartition) -> Position:
+        """From a committed offset, also one that Kafka's own tools have set."""
+        if place.offset < 0:
+            return cls()
+        said = json.loads(place.metadata) if place.metadata and place.metadata.startswith("{") else {}
+        return cls(place.offset, Counter(said.get("counts", {})), said.get("replay"), said.get("topic", ""))
+
+    def place(self, topic: str, partition: int) -> TopicPartition:
+        """The offset to commit."""
+        assert self.offset is not None
+        metadata = json.dumps({"topic": self.topic_id, "counts": self.counts, "replay": self.replay})
+        return TopicPartition(topic, partition, self.offset, metadata)
+
+
+def runs_on(queue: str) -> str:
+    """The command whose workers read a queue.
+
+    >>> runs_on("shard.3"), runs_on("verdicts")
+    ('`sardonyx route run FILE --shard 3`', '`sardonyx route run FILE --shard 0`')
+    """
+    return f"`sardonyx route run FILE --shard {queue.partition('.')[2] or 0}`"
+
+
+class Queues:
+    """Methods raise `KafkaException`. Not thread-safe; close it."""
+
+    def __init__(self, settings: SiteSettings) -> None:
+        self._settings = settings
+        self._admin = clients.admin(settings.cluster())
+        self._reader = clients.reader(settings.cluster(), settings.group)
+
+    def close(self) -> None:
+        """Leave Kafka."""
+        self._reader.close()
+
+    def lanes(self) -> dict[str, int]:
+        """The partition count of each queue that exists, also of those that the settings no longer name."""
+        there = self._admin.list_topics(timeout=clients.WAIT_S).topics
+        pattern = re.escape(self._settings.topic("\0")).replace("\0", r"(shard\.\d+|verdicts)")
+        found = {match[1]: len(there[topic].partitions) for topic in there if (match := re.fullmatch(pattern, topic))}
+        return dict(sorted(found.items(), key=lambda item: (item[0] == "verdicts", len(item[0]), item[0])))
+
+    def positions(self, queue: str) -> dict[int, Position]:
+        """By partition; does not wait for open transactions."""
+        group, topic = self._settings.stage_group(queue), self._settings.topic(queue)
+        request = [ConsumerGroupTopicPartitions(group)]
+        found = self._admin.list_consumer_group_offsets(request, request_timeout=clients.WAIT_S)[group].result()
+        return {place.partition: Position.of(place) for place in found.topic_partitions if place.topic == topic}
+
+    def denied(self, queue: str) -> str | None:
+        """Which ACL the group of a queue lacks, if it does."""
+        try:
+            self.positions(queue)
+        except KafkaException as error:
+            if error.args[0].code() not in clients.DENIED:
+                raise
+            return f"the groups with the prefix {self._settings.stage_group('')} need the ACL Read"
+        return None
+
+    def is_used(self, queue: str, lanes: int) -> bool:
+        """Whether it holds any record, read or not."""
+        return any(self._watermarks(queue, lane)[0] < end for lane, end in self._high_watermarks(queue, lanes).items())
+
+    def head(self, queue: str, lane: int) -> Received | None:
+        """The first record of a partition whose results are not committed."""
+        return next(self._unread(queue, lane, self.positions(queue).get(lane))[1], None)
+
+    def waiting(self, queue: str, lanes: int) -> int:
+        """The lag in offsets, which include transaction markers; 0 exactly if no record waits."""
+        positions = self.positions(queue)
+        unread = (self._unread(queue, lane, positions.get(lane)) for lane in range(lanes))
+        return sum(lag for lag, records in unread if next(records, None) is not None)
+
+    def is_drained(self, queue: str, lanes: int) -> bool:
+        """Whether nothing waits, not even in a transaction that is open, or committed and not yet visible."""
+        is_stable = all(
+            end <= self._watermarks(queue, lane)[1] for lane, end in self._high_watermarks(queue, lanes).items()
+        )
+        return is_stable and not self.waiting(queue, lanes)
+
+    def has_workers(self, queue: str) -> bool:
+        """Whether its group has members; true also if Kafka does not say."""
+        return clients.group_members(self._settings.cluster(), self._settings.stage_group(queue)) != []
+
+    def _unread(self, queue: str, lane: int, position: Position | None) -> tuple[int, Iterator[Received]]:
+        oldest, end = self._watermarks(queue, lane)
+        start = max(oldest, (position and position.offset) or 0)
+        return end - start, self._read(queue, lane, start) if start < end else iter(())
+
+    def _read(self, queue: str, lane: int, start: int) -> Iterator[Received]:
+        try:
+            yield from map(clients.received, clients.read_on(self._reader, self._settings.topic(queue), lane, start))
+        finally:
+            self._reader.unassign()
+
+    def _high_watermarks(self, queue: str, lanes: int) -> dict[int, int]:
+        latest = OffsetSpec.latest()  # type: ignore[no-untyped-call]
+        places = {TopicPartition(self._settings.topic(queue), lane): latest for lane in range(lanes)}
+        found = self._admin.list_offsets(places, request_timeout=clients.WAIT_S)
+        return {place.partition: future.result().offset for place, future in found.items()}
+
+    def _watermarks(self, queue: str, lane: int) -> tuple[int, int]:
+        """The oldest offset, and the last stable one."""
+        return self._reader.get_watermark_offsets(TopicPartition(self._settings.topic(queue), lane), clients.WAIT_S)

@@ -1,0 +1,233 @@
+"""`ShardWorker`: the second stage of a site, which matches the documents that the routing stage hands over."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from itertools import groupby
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SettingsError
+from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka.clients import LOG
+from sardonyx.routing.kafka.outbox import routed
+from sardonyx.routing.kafka.plans import Plans
+from sardonyx.routing.kafka.progress import Progress
+from sardonyx.routing.kafka.queues import Position, Queues, runs_on
+from sardonyx.routing.kafka.settings import SiteSettings
+from sardonyx.routing.kafka.shard_index import ShardIndex
+from sardonyx.routing.kafka.stage import Stage
+from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
+from sardonyx.routing.kafka.topics import require_topics
+from sardonyx.routing.records import Arrival, Received, Record, dead_letter
+from sardonyx.routing.router import Router
+from sardonyx.routing.shards import PLAN, VERSION, Tickets, header, match_handed
+
+__all__ = ["ShardWorker"]
+
+PLAN_S = 1.0
+"""How often an idle shard looks for a new partitioning."""
+UNUSED_S = 10.0
+"""After so long without a document, the index of a former partitioning is dropped."""
+WARN_S = 30.0
+"""How often to say that a shard waits for another one."""
+
+
+class ShardWorker:
+    """Matches the documents of some shards, each on a thread; with shard 0 it also collects the verdicts of all."""
+
+    def __init__(self, settings: SiteSettings, shards: Iterable[int], whole: LocalSubscriptions | None = None) -> None:
+        """`whole` are all subscriptions of the site, if this process holds them anyway."""
+        self.settings = settings
+        self.matchers = {shard: _Matcher(settings, shard, whole) for shard in shards}
+        self._stages: list[Stage] = list(self.matchers.values())
+        self._threads: list[threading.Thread] = []
+        self._failure: BaseException | None = None
+        self._stop = threading.Event()
+
+    @property
+    def progress(self) -> Progress:
+        """What this worker has written since it began."""
+        return Progress(counts=sum((stage.counts for stage in self._stages), Counter[str]()))
+
+    @property
+    def lag(self) -> Mapping[str, int]:
+        """How many records wait in this worker's partitions of each queue."""
+        return {stage.queue: stage.lag for stage in self._stages}
+
+    def stop(self) -> None:
+        """Let the transactions in hand end, and leave the groups."""
+        self._stop.set()
+
+    def run(self) -> None:
+        """Match until `stop` is called. Raises `SettingsError` for missing topics and ACLs, and `KafkaException`."""
+        require_topics(self.settings)
+        try:
+            self.start()
+            self._stop.wait()
+        finally:
+            self.close()
+        self.check()
+
+    def start(self) -> None:
+        """As `run`, in the background; call `check` regularly, and `close`."""
+        queues = Queues(self.settings)
+        try:
+            there = queues.lanes()
+            if 0 in self.matchers and "verdicts" in there:
+                self._stages.append(_Collector(self.settings, "verdicts"))
+            for stage in self._stages:
+                if stage.queue not in there:
+                    known = f"its shards are 0 to {(self.settings.shards or 1) - 1}"
+                    raise SettingsError(
+                        f"{self.settings.site} has no topic {self.settings.topic(stage.queue)}: {known}"
+                    )
+                if (denied := queues.denied(stage.queue)) is not None:
+                    raise SettingsError(denied)
+        finally:
+            queues.close()
+        for stage in self._stages:
+            self._threads.append(threading.Thread(target=self._run, args=(stage,), name=stage.queue, daemon=True))
+            self._threads[-1].start()
+
+    def check(self) -> None:
+        """Raise the error that ended a thread, if one did."""
+        if self._failure is not None:
+            raise self._failure
+
+    def close(self) -> None:
+        """Stop, and wait for the threads."""
+        self.stop()
+        for thread in self._threads:
+            thread.join()
+        for matcher in self.matchers.values():
+            matcher.close()
+
+    def _run(self, stage: Stage) -> None:
+        try:
+            stage.run(self._stop)
+        except BaseException as error:  # noqa: BLE001  `check` raises it
+            self._failure = error
+            self.stop()
+
+
+class _Matcher(Stage):
+    """Matches each document under the partitioning that its header names."""
+
+    def __init__(self, settings: SiteSettings, shard: int, whole: LocalSubscriptions | None) -> None:
+        super().__init__(settings, f"shard.{shard}")
+        self._shard, self._whole = shard, whole
+        self._plans = Plans(settings)
+        self.indexes: dict[str, ShardIndex] = {}
+        """By the id of their partitioning; more than one only while that changes."""
+        self._used_at: dict[str, float] = {}
+        self._current: str | None = None
+        self._lane_plans: dict[int, bytes] = {}
+        self._nothing, self._sites = Broker(settings.for_broker()), settings.sites
+        self._look_at = self._warn_at = 0.0
+        self._unreached = 0
+
+    def close(self) -> None:
+        self._plans.close()
+        while self.indexes:
+            self.indexes.popitem()[1].close()
+
+    def begin(self, positions: Mapping[int, Position]) -> None:  # noqa: ARG002
+        self._lane_plans = {}
+
+    def may_take(self, record: Received, queues: Queues) -> bool:
+        """A new partitioning moves subscriptions: other shards first finish the lane's earlier documents."""
+        plan, lane = header(record, PLAN), record.partition
+        if self._lane_plans.get(lane) == plan:
+            return True
+        for queue, lanes in queues.lanes().items():
+            head = None if queue in (self.queue, "verdicts") or lane >= lanes else queues.head(queue, lane)
+            if head is not None and header(head, PLAN) != plan and (head.sent_us or 0) < (record.sent_us or 0):
+                if plan:  # loaded meanwhile
+                    self._index(plan.decode(errors="replace"))
+                    self._used_at[plan.decode(errors="replace")] = time.monotonic()
+                if time.monotonic() >= self._warn_at:
+                    self._warn_at = time.monotonic() + WARN_S
+                    LOG.warning(
+                        "%s: %s waits until %s has matched the documents of the former partitioning, with %s",
+                        self.settings.site, self.queue, queue, runs_on(queue),
+                    )  # fmt: skip
+                return False
+        self._lane_plans[lane] = plan
+        return True
+
+    def records(self, received: list[Received]) -> list[Record]:
+        records: list[Record] = []
+        for (plan, version), run in groupby(received, lambda one: (header(one, PLAN), header(one, VERSION))):
+            if not version.isdigit():
+                LOG.error("%s has a record that no routing worker wrote; it is left out", self.queue)
+                continue
+            broker = self._broker(plan.decode(errors="replace"), int(version))
+            route = (
+                self._refuse
+                if broker is None
+                else partial(routed, Router(self.settings.site, self._sites, broker, self._nothing))
+            )
+            records += match_handed(route, self.settings.site, run)
+        self._drop_unused()
+        return records
+
+    def idle(self) -> None:
+        """Load what the next documents will need."""
+        count = self.settings.shards or 0
+        if self._shard < count and time.monotonic() >= self._look_at:
+            self._current, _ = self._plans.current(count)
+            self._index(self._current)
+            self._look_at = time.monotonic() + PLAN_S
+        self._drop_unused()
+        for index in self.indexes.values():
+            index.catch_up()
+
+    def _broker(self, plan: str, version: int) -> Broker | None:
+        if not plan and self._whole is not None:
+            # Another worker may have handed it over, for a subscription that this one is about to read.
+            if version != self._unreached and not self._whole.wait_for(version, clients.SOON_S):
+                self._unreached = version
+            return self._whole.broker
+        if (index := self._index(plan)) is None:
+            return None
+        index.seek(version)
+        self._used_at[plan] = time.monotonic()
+        return index.broker
+
+    def _index(self, plan: str) -> ShardIndex | None:
+        if plan not in self.indexes:
+            partitions = self._plans.get(plan) if plan else None
+            if plan and partitions is None:
+                return None
+            self.indexes[plan] = index = ShardIndex(self.settings, self._shard, partitions)
+            LOG.info("%s: %s has loaded; subscriptions: %s", self.settings.site, self.queue, f"{len(index.broker):,}")
+        return self.indexes[plan]
+
+    def _drop_unused(self) -> None:
+        for plan in self.indexes.keys() - {self._current}:
+            if plan not in self._used_at or time.monotonic() > self._used_at[plan] + UNUSED_S:
+                self.indexes.pop(plan).close()
+                self._used_at.pop(plan, None)
+
+    def _refuse(self, arrived: Sequence[Arrival]) -> list[Record]:
+        reason = f"the topic {self.settings.topic('partitioning')} has lost its partitioning; publish it again"
+        return [dead_letter(one.document.document_id, "settings", reason) for one in arrived]
+
+
+class _Collector(Stage):
+    """Writes once what several shards say of a document."""
+
+    def begin(self, positions: Mapping[int, Position]) -> None:
+        self._tickets: defaultdict[int, Tickets] = defaultdict(Tickets)
+        self._replayed = {lane: position.offset or 0 for lane, position in positions.items()}
+
+    def records(self, received: list[Received]) -> list[Record]:
+        taken = ((one, self._tickets[one.partition].take(one)) for one in received)
+        return [record for one, record in taken if record is not None and one.offset >= self._replayed[one.partition]]
+
+    def replay(self, lane: int) -> int | None:
+        return self._tickets[lane].oldest
