@@ -37,6 +37,7 @@ BENCHMARKS = {
     "routing": "documents between sites (Diao et al. 2004): links, partitions of a population, wire formats",
     "aggregation": "routing tables and traffic of 200 and 1,000 simulated sites, beside flooding",
     "sites": "documents between sites on Kafka: latency and costs of a hop",
+    "shards": "the second stage of a site: memory of shards, forwarding beside a costly transformation",
     "service": "`sardonyx serve` from end to end: import, publishing, delivery, event streams",
     "publishing": "CPU time of the service for each alert: singly and in bulk, with and without a profile",
     "endpoints": "CPU time of the service with 10,000 endpoints: start-up, metrics, overview, keys, publishing",

@@ -175,6 +175,7 @@ class Control:
                 records[self._topics[topic]].append(message)
         if subscriptions := registrations(records["registrations"], self.sources):
             self.subscriptions.apply(subscriptions)
+        self.subscriptions.version = max(0, self._offsets[self._settings.topic("registrations")])
         self._news |= taken(self._known.take, records["interests"]) | taken(self._copies.take, records["routes"])
         if len(self._ends) == len(self._topics):
             if self._news or not self._ready.is_set():

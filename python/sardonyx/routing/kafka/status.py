@@ -12,7 +12,7 @@ from sardonyx.broker import Broker
 from sardonyx.model import Document
 from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.interests import conditions, filters_of
-from sardonyx.routing.kafka import clients
+from sardonyx.routing.kafka import clients, shard_status
 from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
@@ -181,7 +181,7 @@ def status(settings: SiteSettings) -> SiteStatus:
         known = interests(settings)
         tables = link_tables(settings, known)
         own = known.by_site.get(settings.site)
-        counts = progress.counts
+        counts = progress.counts + shard_status.written(settings)
         arrived = sum(count for name, count in counts.items() if name.startswith("from "))
 
         def link(site: str) -> LinkStatus:
