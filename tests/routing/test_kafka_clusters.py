@@ -66,6 +66,12 @@ class SeparateSites(Sites):
             job.result()
 
 
+def all_respond(admins: list[clients.AdminClient]) -> bool:
+    topics = clients.TopicCollection(["documents"])
+    futures = [each.describe_topics(topics, request_timeout=5)["documents"] for each in admins]
+    return [future.exception() for future in futures] == [None] * len(admins)
+
+
 def test_leaders_are_killed_while_sites_route(tmp_path: Path) -> None:
     """Each broker dies once, and with it every leader and coordinator; the workers are never restarted."""
     (tmp_path / "single").mkdir()
@@ -99,7 +105,11 @@ def test_leaders_are_killed_while_sites_route(tmp_path: Path) -> None:
                 until(lambda: all(in_sync == 3 for _, in_sync in partitions()), "all replicas in sync")
                 victim = next(leader for leader, _ in partitions() if leader in spared)
                 spared.remove(victim)
+                # Each takes a random broker for the controller, so some lose theirs.
+                admins = [clients.admin({**admin.cluster, "log_level": 0}) for _ in range(8)]
+                until(lambda: all_respond(admins), "all admin clients")  # noqa: B023
                 brokers[victim].kill()
+                until(lambda: all_respond(admins), "admin clients that have found another controller", 120)  # noqa: B023
                 # It takes effect only if the topics of subscriptions survive the failover too.
                 sites.register("a", (f"after {victim}", f"/after[@n = {victim}]"))
                 route_more(published)

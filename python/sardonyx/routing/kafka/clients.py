@@ -194,7 +194,10 @@ def producer(cluster: Mapping[str, Any], transactional_id: str, **own: Any) -> P
 def admin(cluster: Mapping[str, Any]) -> AdminClient:
     """A client for topics and groups. Keep it until its futures are done."""
     settings = _for(cluster, _CONSUMERS_ONLY + _PRODUCERS_ONLY)
-    return AdminClient(settings | {"allow.auto.create.topics": False}, logger=LOG)
+    # Its requests go to the broker that the last metadata named as controller. If that one dies, they all time out
+    # until the next refresh, which by default is five minutes away.
+    own = {"allow.auto.create.topics": False, "topic.metadata.refresh.interval.ms": 5_000}
+    return AdminClient(settings | own, logger=LOG)
 
 
 def concurrently(call: Callable[[_Item], _Result], items: Iterable[_Item]) -> list[_Result]:
