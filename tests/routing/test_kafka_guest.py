@@ -49,7 +49,8 @@ def test_topics_made_by_hand(cluster: Cluster, tmp_path: Path, caplog) -> None:
         assert f"{interests} has cleanup.policy=compact,delete" in said
 
     sites.admin.expire(registrations)
-    sites.admin.configure(registrations, {"cleanup.policy": "compact"})
+    for topic in (registrations, settings.topic("routes")):
+        sites.admin.configure(topic, {"cleanup.policy": "compact"})
     for forever in (-1, 2**63 - 1):
         sites.admin.configure(interests, {"retention.ms": str(forever)})
         require_topics(settings)
