@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import json
+import threading
 from typing import Any
 
 import pytest
 
-from sardonyx import Broker, Subscription
+from sardonyx import Broker, Document, Subscription
 from sardonyx.routing import Router
-from sardonyx.routing.kafka import SiteSettings, registrations
+from sardonyx.routing.kafka import SiteSettings, announcer, registrations
 from sardonyx.routing.kafka.announcements import Announcement
+from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.control import Control
 from sardonyx.routing.kafka.demand import Demand
+from sardonyx.routing.kafka.status import link_router
+from sardonyx.routing.kafka.tables import Records, RoutesTopic
 from sardonyx.settings import BrokerSettings, Limits
 
 SITE = SiteSettings(site="a", clusters={"a": {}}, limits=Limits(query_depth=10))
@@ -100,3 +104,49 @@ def test_registering_writes_nothing_that_is_refused(monkeypatch: pytest.MonkeyPa
     report = registrations.register(SITE, given)
     assert written == ["good"]
     assert [letter.subscription_id for letter in report.refused] == ["wrong", "deep"]
+
+
+class Copied(Record):
+    """A message of the topic `routes`."""
+
+    def topic(self) -> str:
+        return "routes"
+
+
+def test_a_link_gets_everything_while_its_copy_lacks_records(caplog: pytest.LogCaptureFixture) -> None:
+    site = SiteSettings(site="a", links=(("a", "b"),), clusters={"a": {}, "b": {"bootstrap.servers": "b"}})
+    router, written = Router("a", site.sites, Broker()), RoutesTopic(["b"])
+    control: Any = Control(site, router)
+    control._topics["routes"], control._copies = "routes", RoutesTopic(["b"])
+    control._ends = set(control._topics)
+
+    def follow(records: Records) -> list[str]:
+        control._follow([Copied(key.decode(), value) for key, value in records])
+        return [name for name in "xyz" if router.explain(Document("1", f"<{name}/>"))]
+
+    assert follow(written.update("b", {"1": b'{"query": "/x"}'}, 1)) == ["x"]
+    lost, *others = written.update("b", {"2": b'{"query": "/y"}', "1": None}, 2)
+    assert follow(others) == follow(others[-1:]) == ["x", "y", "z"]
+    assert caplog.text.count("lacks records") == 1
+    assert list(link_router(site, control._copies.tables).interested([Document("1", "<z/>")])) == [{">b"}]
+    assert follow([lost, others[-1]]) == ["y"]
+
+
+@pytest.mark.parametrize(("kept_s", "is_kept"), [(600.0, True), (0.0, False)])
+def test_a_former_leader_reads_all_subscriptions_again_after_a_while(
+    monkeypatch: pytest.MonkeyPatch, kept_s: float, is_kept: bool
+) -> None:
+    """From its old offset it would miss the withdrawals that compaction has dropped."""
+    monkeypatch.setattr(announcer, "KEPT_S", kept_s)
+    stop, found = threading.Event(), []
+    leader: Any = announcer.Announcer(SITE, SITE.sites, Catalog(SITE), stop)
+
+    def lead(_: bool) -> None:
+        found.append(leader._demand)
+        leader._demand = Demand(SITE, SITE.sites, by_link=True)
+        if len(found) == 2:
+            stop.set()
+
+    leader.leads, leader._lead = True, lead
+    leader.run(aggregates=True)
+    assert (found[1] is not None) == is_kept

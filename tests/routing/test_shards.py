@@ -181,3 +181,15 @@ def test_tickets_survive_a_restart_at_any_offset() -> None:
         written += [after.take(one) for one in verdicts[crash:]]
         assert sorted(int(one.key) for one in written if one) == [n for n in range(24) if n % 2 == 0 or n % 3 == 0]
         assert after.oldest is None
+
+
+def test_verdicts_reach_their_ticket_whatever_the_partition_counts_of_shards() -> None:
+    """`shard.0` may be from a time when `documents` had fewer partitions."""
+    shard = Router("a", ALONE, Broker())
+    shard.broker.register("all", "/a")
+    *handed, ticket = Handover("a", 0, "", Partitions(2, 2, ())).records([Arrival(Document("1", b"<a/>"))], [3], [])
+    verdicts = [ticket]
+    for record, partition in zip(handed, (0, 3), strict=True):
+        written = match_handed(shard.route, "a", [Received(*record[1:], partition, 0)])
+        verdicts += [one for one in written if one.topic != "notifications"]
+    assert [one.topic for one in verdicts] == ["verdicts:3"] * 3

@@ -83,7 +83,7 @@ class Handover:
             headers = [*self._headers(arrival), *common]
             if key in told:
                 headers.append((_TOLD, " ".join(sorted(told[key])).encode()))
-            ticket = [(TICKET, f"{batch}-{number}".encode())] if len(shards) > 1 else []
+            ticket = [(TICKET, f"{batch}-{number}{LANE}{lane}".encode())] if len(shards) > 1 else []
             records += (Record(f"shard.{shard}{LANE}{lane}", key, payload, headers + ticket) for shard in shards)
             if ticket:
                 records.append(Record(f"verdicts{LANE}{lane}", key, b"", [*ticket, (_SHARDS, b"%d" % len(shards))]))
@@ -155,7 +155,7 @@ def match_handed(route: Route, site: str, handed: Iterable[Received]) -> list[Re
                 records.append(record)
         for key, one in run.items():
             ticket = header(one, TICKET)
-            records += _verdict(ticket, one.partition, key, whole[key]) if ticket else whole[key]
+            records += _verdict(ticket, key, whole[key]) if ticket else whole[key]
     return records
 
 
@@ -171,7 +171,9 @@ def _with_distinct_keys(handed: Iterable[Received]) -> Iterator[dict[bytes, Rece
         yield run
 
 
-def _verdict(ticket: bytes, lane: int, key: bytes, records: list[Record]) -> Iterator[Record]:
+def _verdict(ticket: bytes, key: bytes, records: list[Record]) -> Iterator[Record]:
+    """In the lane that the ticket names: the topic of a shard may have fewer partitions than `verdicts`."""
+    lane = ticket.decode().rpartition(LANE)[2]
     for number, record in enumerate(records or [Record("", key, b"")], 1):
         headers = [*record.headers, (TICKET, ticket), (_TOPIC, record.topic.encode())]
         if number >= len(records):

@@ -25,6 +25,8 @@ __all__ = ["Announcer"]
 
 _TRANSACTION = 20_000
 """Records in one transaction, which must not time out. Readers wait for the seal, so a table may take several."""
+KEPT_S = 600.0
+"""How long a `Demand` outlives a term: from an old offset it would miss tombstones that compaction has dropped."""
 
 
 class Announcer:
@@ -37,12 +39,17 @@ class Announcer:
 
     def run(self, aggregates: bool) -> None:
         """Announce whenever this process leads, until it is stopped. With `aggregates` the site has `routes`."""
+        led_at = time.monotonic()
         while not self._stop.wait(POLL_S):
+            if time.monotonic() - led_at > KEPT_S:
+                self._demand = None
             try:
                 if self.leads:
                     self._lead(aggregates)
+                    led_at = time.monotonic()
             except KafkaException as error:
                 LOG.warning("%s: %s; trying again", self._settings.site, error.args[0].str())
+                led_at = time.monotonic()
                 self._stop.wait(AGAIN_S)
 
     def _lead(self, aggregates: bool) -> None:

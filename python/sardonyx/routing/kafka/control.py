@@ -205,9 +205,14 @@ class Control:
     def _learn_link(self, neighbour: str) -> None:
         copy = self._copies.tables[neighbour]
         changed = copy.changes()
-        if self._by_link and copy.generation is not None:
+        if self._by_link and copy.is_broken:
+            if self._router.generations.pop(neighbour, None) is not None:
+                text = "%s lacks records, so %s gets everything until the workers of %s restart"
+                LOG.error(text, self._settings.topic("routes"), neighbour, self._settings.site)
+                self._router.table.learn_link(neighbour, {entries.SILENT_KEY: entries.SILENT})
+        elif self._by_link and copy.generation is not None:
             if neighbour not in self._router.generations:
-                changed = {entries.SILENT_KEY: None, **copy.entries}
+                changed = {**changed, entries.SILENT_KEY: None, **copy.entries}
             self._router.table.learn_link(neighbour, changed)
             self._router.generations[neighbour] = copy.generation
 

@@ -6,6 +6,7 @@ gave it, so that exactly one of them has the subscription, however far apart the
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from typing import NamedTuple
 
@@ -26,6 +27,8 @@ AT_ONCE = 10_000
 """Records handled together."""
 UNDONE = 1_000
 """So many changes can be undone, for documents from a routing worker that had not read them yet."""
+UNDONE_S = 60.0
+"""For so long a removal can be undone, however many changes follow: it may be a move to a shard that is not so far."""
 
 
 class _Change(NamedTuple):
@@ -33,6 +36,12 @@ class _Change(NamedTuple):
     name: str
     subscription: Subscription | None
     """None if it is removed, or belongs to another shard."""
+
+
+class _Done(NamedTuple):
+    change: _Change
+    before: Subscription | None
+    at: float
 
 
 class ShardIndex:
@@ -45,7 +54,7 @@ class ShardIndex:
         self.broker = Broker(settings.for_broker())
         self._subscriptions = LocalSubscriptions(settings.site, self.broker)
         self._ahead: deque[_Change] = deque()
-        self._done: deque[tuple[_Change, Subscription | None]] = deque(maxlen=UNDONE)
+        self._done: deque[_Done] = deque()
         self._watch = TopicWatch(Catalog(settings), [self._topic])
         options = {"enable_partition_eof": True, "auto_offset_reset": "earliest", "fetch_wait_max_ms": 100}
         self._reader = clients.consumer(settings.cluster(), settings.group, **options)
@@ -64,8 +73,8 @@ class ShardIndex:
         if self._watch.recreated():
             self._start()
         undone: dict[str, Subscription | None] = {}
-        while self._done and self._done[-1][0].offset >= version:
-            change, undone[change.name] = self._done.pop()
+        while self._done and self._done[-1].change.offset >= version:
+            change, undone[change.name], _ = self._done.pop()
             self._ahead.appendleft(change)
         if undone:
             self._subscriptions.apply(undone)
@@ -86,10 +95,10 @@ class ShardIndex:
         self._reader.assign([TopicPartition(self._topic, 0, clients.OFFSET_BEGINNING)])
         self._read_to = 0
         self._ahead.clear()
-        self._done.clear()
+        self._done = deque(maxlen=UNDONE)
         self.seek(self._end())
         # Compaction may have dropped the version that an addition replaced, so it stays: twice is better than never.
-        self._done = deque(((change, before or change.subscription) for change, before in self._done), UNDONE)
+        self._done = deque(one._replace(before=one.before or one.change.subscription) for one in self._done)
 
     def _end(self) -> int:
         return self._reader.get_watermark_offsets(TopicPartition(self._topic, 0), clients.WAIT_S)[1]
@@ -122,6 +131,7 @@ class ShardIndex:
 
     def _apply(self, version: int) -> None:
         changed: dict[str, Subscription | None] = {}
+        now, done = time.monotonic(), self._done
         while self._ahead and self._ahead[0].offset < version:
             change = self._ahead.popleft()
             name = change.name
@@ -130,6 +140,8 @@ class ShardIndex:
                 before = self.broker[name]
             if before is not None or change.subscription is not None:
                 changed[name] = change.subscription
-                self._done.append((change, before))
+                done.append(_Done(change, before, now))
+        while len(done) > UNDONE and (done[0].change.subscription is not None or now - done[0].at >= UNDONE_S):
+            done.popleft()
         if changed:
             self._subscriptions.apply(changed)

@@ -138,7 +138,7 @@ def link_router(settings: SiteSettings, tables: Mapping[str, SealedTable]) -> Ro
     router = Router(settings.site, settings.sites, Broker(BrokerSettings(limits=settings.limits)))
     router.table.start_over(by_link=True)
     for neighbour, table in tables.items():
-        if table.generation is not None:
+        if table.generation is not None and not table.is_broken:
             router.table.learn_link(neighbour, {SILENT_KEY: None, **table.entries})
     return router
 
