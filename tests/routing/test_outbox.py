@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import json
+import random
 from collections.abc import Sequence
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pyarrow as pa
 import pytest
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
-from sardonyx import Broker, BrokerSettings
-from sardonyx.routing import Arrival, Interests, Record, Router, Sites
-from sardonyx.routing.kafka.outbox import committed, route
+from sardonyx import Broker, BrokerSettings, Document
+from sardonyx.routing import Arrival, Interests, Partitions, Record, Router, Sites
+from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.routing.kafka.outbox import Outbox, committed, route
 from sardonyx.routing.records import Received
+from sardonyx.routing.shards import Handover, Tickets, match_handed
 from sardonyx.settings import Limits
 
 
@@ -94,3 +97,25 @@ def test_committed_offsets_wait_for_a_moving_coordinator_only():
     assert committed(reader, "t", [0])[0].offset == 7
     with pytest.raises(KafkaException, match="AUTHORIZATION"):
         committed(reader, "t", [0])
+
+
+def test_a_verdict_that_is_too_large_closes_its_ticket_with_one_dead_letter(monkeypatch: pytest.MonkeyPatch) -> None:
+    producer = MagicMock()
+    monkeypatch.setattr(clients, "producer", lambda *_, **__: producer)
+    monkeypatch.setattr(clients, "size_limits", lambda _, topics: dict.fromkeys(topics, 2000))
+    monkeypatch.setattr(clients, "topic_configs", lambda *_: {})
+    outbox = Outbox(SiteSettings(site="a", clusters={"a": {}}), ["name"], {"verdicts": 1})
+    shard = Router("a", Sites([("a", "a")]), Broker())
+    shard.broker.register("all", "/a")
+    large = Arrival(Document("1", f"<a>{random.Random(1).randbytes(5000).hex()}</a>".encode()))
+    *handed, ticket = Handover("a", 0, "", Partitions(2, 2, ())).records([large], [0], [])
+    outbox.commit([ticket], Mock(), lambda _: [])
+    for record in handed:
+        outbox.commit(match_handed(shard.route, "a", [Received(*record[1:], 0, 0)]), Mock(), lambda _: [])
+    sent = [(*call.args, call.kwargs["headers"]) for call in producer.produce.call_args_list]
+    tickets = Tickets()
+    taken = [tickets.take(Received(key, value, said, 0, 0)) for topic, value, key, said in sent if topic == "verdicts"]
+    (letter,) = filter(None, taken)
+    assert (letter.topic, json.loads(letter.value)["error"]["kind"]) == ("dead-letters", "limit")
+    assert tickets.oldest is None
+    assert "dead-letters" not in [topic for topic, *_ in sent]

@@ -36,6 +36,7 @@ __all__ = [
     "forwarder",
     "header",
     "match_handed",
+    "with_letter",
 ]
 
 LANE = ":"
@@ -179,6 +180,15 @@ def _verdict(ticket: bytes, key: bytes, records: list[Record]) -> Iterator[Recor
         if number >= len(records):
             headers.append((_LAST, b"1"))
         yield Record(f"verdicts{LANE}{lane}", key, record.value, headers)
+
+
+def with_letter(verdict: Record, letter: Record) -> Record | None:
+    """A verdict with a dead letter in the place of its record; None if it is no verdict, or has one already."""
+    said = dict(verdict.headers)
+    if said.get(_TOPIC) in (None, letter.topic.encode()):
+        return None
+    headers = [(name, said[name]) for name in (TICKET, _LAST) if name in said]
+    return Record(verdict.topic, letter.key, letter.value, [*headers, (_TOPIC, letter.topic.encode())])
 
 
 @dataclass(slots=True)

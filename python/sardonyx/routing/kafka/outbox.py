@@ -18,7 +18,7 @@ from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.sizes import SizeLimits
 from sardonyx.routing.records import Arrival, Received, Record, arrivals, dead_letter
 from sardonyx.routing.router import Router
-from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder
+from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
 
 __all__ = ["Outbox", "committed", "next_size", "route", "routed"]
 
@@ -190,9 +190,12 @@ class Outbox:
         elif size <= self._sizes.limit(name):
             clients.send(self._producer, name, value, key, on_delivery=partial(self._delivered, name, size), **more)
         else:
+            letter = _too_large(record, f"{size:,} bytes for {name}, which takes {self._sizes.limit(name):,}")
+            if (verdict := with_letter(record, _shortened(letter))) is not None:
+                return self._send(verdict)  # its ticket waits for it
             if ticket is not None:
                 self._oversized.add(ticket)
-            return self._send(_too_large(record, f"{size:,} bytes for {name}, which takes {self._sizes.limit(name):,}"))
+            return self._send(letter)
         return f"to {topic.removeprefix('link.')}" if topic.startswith(("link.", "shard.")) else topic
 
     def _delivered(self, topic: str, size: int, error: KafkaError | None, _: Message) -> None:
