@@ -192,7 +192,7 @@ class OwnInterests:
         """All routing queries anew, for whole documents; parts that stay the same are not announced again."""
         there = set(queries["subscription_id"].to_pylist())
         gone = [name for rows in self._rows.values() for name in rows if name not in there]
-        self._announce(queries.drop_columns("needs"), gone)
+        self._announce(queries.drop_columns(["needs", "steps"]), gone)
 
     def records(self, announced: Announcement, other: Announcement | None = None) -> list[tuple[bytes, bytes | None]]:
         """The records that announce these queries to somebody who knows another announcement."""

@@ -15,6 +15,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
 from sardonyx.settings import BrokerSettings, Limits, Settings
+from sardonyx.system.variables import expand
 
 __all__ = ["TOPICS", "SiteSettings"]
 
@@ -36,7 +37,6 @@ _SHARDED = {
 }
 
 _NAME = r"[a-zA-Z0-9_-]+"
-_VARIABLE = re.compile(r"\$\{(\w+)\}")
 
 Cluster = Mapping[str, str | int | float | bool]
 _Latitude = Annotated[float, Field(ge=-90, le=90)]
@@ -172,7 +172,7 @@ class SiteSettings(Settings, frozen=True):
 
     def cluster(self, site: str | None = None) -> dict[str, Any]:
         """The settings of librdkafka for the Kafka of a site; raises `SettingsError` for a variable that is not set."""
-        return {name: _filled(name, value) for name, value in self.clusters[site or self.site].items()}
+        return {name: expand(name, value) for name, value in self.clusters[site or self.site].items()}
 
     def at(self, site: str) -> SiteSettings:
         """Another site, with what this one knows of it: enough to register something there. Raises `SettingsError`."""
@@ -197,12 +197,3 @@ class SiteSettings(Settings, frozen=True):
             return cls(**value)
         except SettingsError as error:
             raise SettingsError(f"{path}: {error.message}") from None
-
-
-def _filled(name: str, value: Any) -> Any:
-    def variable(found: re.Match[str]) -> str:
-        if found[1] not in os.environ:
-            raise SettingsError(f"{name} needs the variable {found[1]}, which is not set in the environment")
-        return os.environ[found[1]]
-
-    return _VARIABLE.sub(variable, value) if isinstance(value, str) else value
