@@ -12,22 +12,9 @@ from typing import Any, NamedTuple
 
 from sardonyx.model import DeadLetter, Document, Notification, in_utc
 
-__all__ = [
-    "PREFILTER",
-    "Arrival",
-    "Headers",
-    "Received",
-    "Record",
-    "arrivals",
-    "dead_letter",
-    "notification",
-    "refusal",
-]
+__all__ = ["Arrival", "Headers", "Received", "Record", "arrivals", "dead_letter", "notification", "refusal"]
 
 Headers = Sequence[tuple[str, bytes]]
-
-PREFILTER = "service:"
-"""Begins the ids of filters that only preselect for a service: where one is undecided, `matched` gets the document."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

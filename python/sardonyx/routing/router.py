@@ -15,16 +15,7 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.answers import answers
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import LINK, Cargo, Part, part_of
-from sardonyx.routing.records import (
-    PREFILTER,
-    Arrival,
-    Headers,
-    Record,
-    RerootedArrival,
-    dead_letter,
-    notification,
-    refusal,
-)
+from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, dead_letter, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.settings import BrokerSettings
@@ -189,14 +180,13 @@ class Router:
         report = self.broker.publish_many([arrival.document for arrival in arrivals], routes=routes)
         letters = list(report.dead_letters)
         unread, limits = _unread(letters), self.broker.settings.limits
-        undecided = {one.document_id for one in letters if (one.subscription_id or "").startswith(PREFILTER)}
         records: list[Record] = []
         links: dict[tuple[object, ...], list[Hop]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
             document, root = arrival.document, arrival.root or self.site
             # The site that published it could read it, and so may those behind this one.
             is_unread = arrival.root is not None and document.document_id in unread
-            is_matched = number in routes.matched or document.document_id in undecided
+            is_matched = number in routes.matched
             if not (wanted_by or is_unread or is_matched):
                 continue
             key, payload, headers = document.document_id.encode(), document.payload, self._headers(arrival)
