@@ -59,6 +59,9 @@ def test_registrations_follow_the_store_through_restarts_and_outages(tmp_path: P
         join, modern = "//order[sku] or //shipment[sku]", '/m[ends-with(b, "c")]'
         wait_for("/a", join, "/slow", modern, "/costly")
         assert "acme" not in str(registered(sites, "a"))
+        acme.register(Subscription("huge", "/a", namespaces={"p": "é" * 300_000}, stream="shop"))  # no record holds it
+        wait_for("/a", join, "/slow", modern, "/costly", "/*")
+        acme.unregister("huge")
 
         service.suspend({"costly": "too costly"}, None)
         service.unregister("same")  # the tenant still needs it

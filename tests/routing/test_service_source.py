@@ -15,13 +15,16 @@ from typing import Any
 import pytest
 from fastapi.testclient import TestClient
 
-from sardonyx import Subscription
+from sardonyx import Document, Subscription
 from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.routing.kafka import clients
+from sardonyx.routing.records import Received
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.formats.identity import fingerprint
 from sardonyx.service.kafka import connection, reader
+from sardonyx.service.sources.publishing import publish
+from sardonyx.service.sources.records import read_records
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import client_of, make
 from tests.support.kafka_admin import Administrator, Bystander, until
@@ -164,3 +167,37 @@ def test_the_missing_extra_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert "s3cret" not in repr(settings)
     with pytest.raises(MissingExtraError, match=r"kafka.main needs .*sardonyx\[kafka\]"):
         Service(settings)
+
+
+def test_only_the_first_start_skips_the_history(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    latest = {**admin.cluster, "auto.offset.reset": "latest"}
+    admin.create(topic)
+    admin.send(topic, [("old", "<order/>")])
+    with reading(tmp_path, latest, topic=topic) as (service, _):
+        until(lambda: service.sources() and service.sources()[0].succeeded_at, "the offsets")
+    admin.recreate(topic, partitions=1)
+    admin.send(topic, [("new", "<order/>")])
+    with reading(tmp_path, latest, topic=topic) as (service, _):
+        until(lambda: stored(service) == [("shop", "new")], "the record of the new topic")
+
+
+def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> None:
+    name = "x" * 1000
+
+    async def ids() -> list[str]:
+        service = make(tmp_path)
+        await service.publish(Document(name, "<a/>", "shop"))
+        records = [Received(name.encode(), value, None, 0, 0) for value in (b"<a/>", b"<b/>")]
+        await publish(service, read_records(service, records, "matched", "shop")[0])
+        found = [each for _, each in stored(service)]
+        await service.close()
+        return found
+
+    assert asyncio.run(ids()) == [name, f"{fingerprint(name)}#{fingerprint('<b/>')}"]
+
+
+def test_two_streams_cannot_share_offsets() -> None:
+    stream = {"sources": [{"kafka": "main", "topic": "t", "group": "g"}]}
+    with pytest.raises(SettingsError, match="the streams 'a' and 'b' need a group each"):
+        ServiceSettings(kafka={"main": {"bootstrap.servers": ""}}, streams={"a": stream, "b": stream})

@@ -21,7 +21,10 @@ from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.settings import BrokerSettings
 from sardonyx.system.durable import read_json, write_json
 
-__all__ = ["Router"]
+__all__ = ["SERVICE_PREFIX", "Router"]
+
+SERVICE_PREFIX = "service:"
+"""Starts the ids of a service's filters. It matches again, so `matched` also gets what is undecided for them."""
 
 _STATE = "router.json"
 
@@ -181,12 +184,13 @@ class Router:
         letters = list(report.dead_letters)
         unread, limits = _unread(letters), self.broker.settings.limits
         records: list[Record] = []
+        undecided = {one.document_id for one in letters if (one.subscription_id or "").startswith(SERVICE_PREFIX)}
         links: dict[tuple[object, ...], list[Hop]] = {}
         for number, (arrival, wanted_by) in enumerate(zip(arrivals, routes.wanted_by, strict=True)):
             document, root = arrival.document, arrival.root or self.site
             # The site that published it could read it, and so may those behind this one.
             is_unread = arrival.root is not None and document.document_id in unread
-            is_matched = number in routes.matched
+            is_matched = number in routes.matched or (document.document_id in undecided and bool(document.payload))
             if not (wanted_by or is_unread or is_matched):
                 continue
             key, payload, headers = document.document_id.encode(), document.payload, self._headers(arrival)

@@ -266,6 +266,16 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
                 raise SettingsError(f"{user}: the setting kafka has no cluster {cluster!r}")
         return self
 
+    @model_validator(mode="after")
+    def _groups_differ(self) -> Self:
+        readers: dict[tuple[str, str], str] = {}
+        for name, stream in self.streams.items():
+            for each in stream.sources:
+                # With shared offsets, one would continue after records that only the other has read.
+                if each.group and (other := readers.setdefault((each.name, each.group), name)) != name:
+                    raise SettingsError(f"source {each.name}: the streams {other!r} and {name!r} need a group each")
+        return self
+
     @property
     def is_postgresql(self) -> bool:
         """Whether the store is in PostgreSQL."""

@@ -43,7 +43,7 @@ def has_joined(store: Database, site: str) -> bool:
 
 
 def note_joined(store: Database, site: str) -> None:
-    """Record that the service has offsets at a site."""
+    """Record that the service has offsets at a site, or in the topic of a source."""
     with store.writing() as connection:
         _put(connection, _JOINED, [("", site, "")])
 

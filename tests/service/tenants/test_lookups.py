@@ -144,3 +144,11 @@ def test_the_settings_of_the_page_work(site, repository, tmp_path, monkeypatch):
     operator.publish("shop", "o1", order("").payload)
     assert acme.told("over") == ["o1"]
     assert "sardonyx_subscriptions_with_lookups 1" in operator.get("/metrics")
+
+
+def test_the_page_of_a_subscription_opens_after_its_look_up_was_withdrawn(site, shop):
+    start(site, shop)
+    acme = site.tenant("acme")
+    acme.subscribe("over", OVER)
+    start(site, shop, granted=())
+    assert "It cannot be matched: there is no look-up 'credit'" in Visitor(site, acme.key).read("/subscriptions/over")

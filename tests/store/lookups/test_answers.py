@@ -192,3 +192,13 @@ def test_the_necessary_condition_keeps_what_can_be_indexed():
     }.items():
         assert translate(query).necessary == necessary
         Broker().register("s", necessary)
+
+
+@on_postgresql
+def test_times_at_the_end_of_the_calendar_fail_no_other_key(opened, monkeypatch):
+    monkeypatch.setenv("PGTZ", "America/New_York")
+    rows = "('c1', '9999-12-31 23:59:59'::timestamptz), ('c2', 'infinity'), ('c3', '2026-01-02 00:00+00')"
+    store = opened(until=f"VALUES {rows}")
+    store.register_many([("s", "sx:lookup('until', //customer)")])
+    told, undecided = published(store, *(order(each, each) for each in ("c1", "c2", "c3")))
+    assert (told, list(undecided)) == (["c1:s", "c3:s"], ["c2:s"])

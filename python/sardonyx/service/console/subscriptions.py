@@ -7,7 +7,7 @@ from datetime import timedelta
 from fastapi import APIRouter, HTTPException, Request
 from fastapi.responses import RedirectResponse, Response
 
-from sardonyx.errors import SardonyxError, UnknownSubscriptionError
+from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.api.keys import make_feed_url
@@ -96,8 +96,11 @@ def router(service: Service, pages: Pages) -> APIRouter:
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
         is_shared = account is service and subscription_id in service.broker
-        holder = service.broker if is_shared else alone(account, known.subscription)
-        backtest, hint = _backtest(account, known)
+        try:
+            notes = cautions(service.broker if is_shared else alone(account, known.subscription), subscription_id)
+            backtest, hint = _backtest(account, known)
+        except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
+            notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None
         return pages(
             request,
             "subscription.html",
@@ -108,7 +111,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             told=[(each, documents.get(each.document or 0)) for each in told],
             backtest=backtest,
             hint=hint,
-            cautions=[*cautions(holder, subscription_id), *ignored_area(account, known.subscription, known.area)],
+            cautions=[*notes, *ignored_area(account, known.subscription, known.area)],
             drawing=drawn([("subscription", area)]),
             feed=feed,
             error=error,

@@ -34,10 +34,7 @@ async def run(service: Service, site: Site) -> None:
 
     async def receive() -> None:
         # What `matched` holds before the first registration was matched for others.
-        is_first = not await asyncio.to_thread(outbox.has_joined, service.store, settings.site)
-        await reader.open(skips_history=is_first)
-        if is_first:
-            await asyncio.to_thread(outbox.note_joined, service.store, settings.site)
+        await reader.open(skips_history_as=settings.site)
         has_offsets.set()
         await reader.read(receiving, note)
 

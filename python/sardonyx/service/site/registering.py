@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.registrations import register, unregister
+from sardonyx.routing.router import SERVICE_PREFIX
 from sardonyx.service.kafka.cluster import Site
 from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection
 from sardonyx.service.service import Service
@@ -29,7 +30,7 @@ class Registrar:
     def __init__(self, service: Service, site: Site, group: str) -> None:
         self._settings, self._group = site.settings, group
         self._connection = Connection(site.cluster)
-        self._topic, self._prefix = site.settings.topic("registrations"), f"service:{service.identity}:"
+        self._topic, self._prefix = site.settings.topic("registrations"), f"{SERVICE_PREFIX}{service.identity}:"
         self._wanted = Wanted(service, self._prefix)
         self._consumer: clients.Consumer | None = None
         self._topic_id, self._offset = "", clients.OFFSET_BEGINNING

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
@@ -20,6 +21,9 @@ from sardonyx.subscriptions.lookups import weakened
 __all__ = ["Wanted"]
 
 _FIELDS = ("query", "namespaces", "ignore_namespaces", "stream", "sharper")
+_LARGEST_BYTES = 200_000
+"""Of a filter as JSON. A record that Kafka refuses would hold up the registrations of all subscribers."""
+_logger = logging.getLogger("sardonyx")
 
 
 class Wanted:
@@ -70,6 +74,11 @@ class Wanted:
             self._release(owners.pop(row["subscription_id"], None))
             if outbox.is_shared(row["stream"]):
                 text = json.dumps({field: row[field] for field in _FIELDS})
+                if len(text) > _LARGEST_BYTES:
+                    said = "the subscription %r is too large for the site, which sends all of its stream instead"
+                    _logger.warning(said, row["subscription_id"])
+                    wide = {"query": EVERYTHING, "ignore_namespaces": False, "stream": row["stream"]}
+                    text = json.dumps(dict.fromkeys(_FIELDS) | wide)
                 name = self._prefix + hashlib.blake2b(text.encode(), digest_size=12).hexdigest()
                 owners[row["subscription_id"]], self._filters[name] = name, text
                 self._users[name] += 1

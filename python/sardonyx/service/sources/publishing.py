@@ -16,6 +16,8 @@ from sardonyx.store.lookup import Lookup
 __all__ = ["document_of", "documents_of", "embedded", "fingerprint", "last_number", "publish"]
 
 _AT_A_TIME = 100
+_SUFFIX_BYTES = 17
+"""`#` and a fingerprint."""
 
 
 def document_of(payload: bytes | str, facts: Facts | None, name: str, stream: str) -> Document:
@@ -77,9 +79,11 @@ def last_number(service: Service) -> int:
 def _names(name: str, payload: bytes, before: int) -> Iterator[str]:
     """The ids that a document may get, one after the other while they are taken."""
     yield name
-    yield f"{name}#{fingerprint(payload)}"
+    has_room = len(name.encode("utf-8", "replace")) <= LONGEST_NAME - _SUFFIX_BYTES
+    stem = name if has_room else fingerprint(name)
+    yield f"{stem}#{fingerprint(payload)}"
     if before:
-        yield f"{name}#{fingerprint(payload + str(before).encode())}"
+        yield f"{stem}#{fingerprint(payload + str(before).encode())}"
 
 
 def _new(service: Service, documents: Sequence[Document], since: Sequence[int], has_final_ids: bool) -> list[Document]:

@@ -66,6 +66,7 @@ def _contents(service: Service, document: Document, has_id: bool) -> list[Docume
         return [document]
     for position, each in enumerate(found):
         own = f"{name}#{position}" if position else name
-        if has_id and isinstance(each, Incoming) and each.document_id != own:
-            found[position] = replace(each, document_id=own, has_stated_id=False)
+        if has_id and each.document_id != own:
+            named = replace(each, document_id=own)
+            found[position] = replace(named, has_stated_id=False) if isinstance(named, Incoming) else named
     return found

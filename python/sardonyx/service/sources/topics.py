@@ -14,7 +14,7 @@ from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.health import Health
 from sardonyx.service.sources.publishing import publish
 from sardonyx.service.sources.records import read_records
-from sardonyx.store import sources
+from sardonyx.store import outbox, sources
 
 __all__ = ["TopicReader", "follow_topic"]
 
@@ -27,9 +27,16 @@ class TopicReader:
         self._connection = Connection(cluster)
         self._reader = Reader(self._connection, topic, group)
 
-    async def open(self, skips_history: bool) -> None:
-        """See `Reader.open`."""
-        await self._connection.call(self._reader.open, skips_history)
+    async def open(self, skips_history_as: str | None = None) -> None:
+        """See `Reader.open`. With a name it skips the history, but only the first time for that name in this store.
+
+        Offsets that are missing later have expired, or the topic is new: skipping would lose records.
+        """
+        store, name = self._service.store, skips_history_as
+        is_first = name is not None and not await asyncio.to_thread(outbox.has_joined, store, name)
+        await self._connection.call(self._reader.open, is_first)
+        if name is not None and is_first:
+            await asyncio.to_thread(outbox.note_joined, store, name)
 
     async def read(self, health: Health, before: Callable[[Sequence[Document]], None] | None = None) -> None:
         """Publish records until an error is raised; `before` is that of `publish`."""
@@ -61,7 +68,7 @@ async def follow_topic(service: Service, stream: str, source: SourceSettings) ->
     )
 
     async def read() -> None:
-        await reader.open(skips_history)
+        await reader.open(f"{source.name} {group}" if skips_history else None)
         await reader.read(health)
 
     try:

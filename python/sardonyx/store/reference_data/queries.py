@@ -8,7 +8,7 @@ import re
 import sqlite3
 import time
 from collections.abc import Collection, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, date, datetime
 from datetime import time as time_of_day
 from decimal import Decimal
@@ -43,6 +43,8 @@ class LookupQuery:
         self._seconds = settings.timeout_seconds
         waits = {"connect_timeout": math.ceil(self._seconds), "tcp_user_timeout": math.ceil(2000 * self._seconds)}
         self._engine = engines.create(settings.database or store_url, {name: str(waits[name]) for name in waits})
+        if self._engine.dialect.name == "postgresql":
+            sa.event.listen(self._engine, "connect", _tolerate_times)
         self._rows = f"WITH sardonyx_lookup (k, v) AS (\n{settings.query.strip().rstrip(';')}\n)"
         self._key_type: str | None = None
 
@@ -117,6 +119,25 @@ class LookupQuery:
                 kind = actual
 
 
+def _tolerate_times(connection: Any, _record: object) -> None:
+    """A time that Python cannot hold, such as `infinity`, is read as bytes: it fails its key, not the whole query."""
+    import psycopg  # slow to import, and only PostgreSQL needs it
+    from psycopg.types import datetime as times
+
+    def tolerant(strict: Any) -> Any:
+        def load(loader: Any, data: bytes) -> object:
+            try:
+                return strict.load(loader, data)
+            except psycopg.DataError:
+                return bytes(data)
+
+        return type(strict.__name__, (strict,), {"load": load})
+
+    loaders = {"date": times.DateLoader, "timestamp": times.TimestampLoader, "timestamptz": times.TimestamptzLoader}
+    for name, strict in loaders.items():
+        connection.adapters.register_loader(name, tolerant(strict))
+
+
 def _parameter(kind: str, keys: Collection[str], typed: Collection[Decimal | UUID]) -> list[Any]:
     """Those keys that a PostgreSQL type can hold."""
     if kind == "text":
@@ -148,7 +169,8 @@ def _as_text(value: object) -> str | None:
     if isinstance(value, float | Decimal):
         return format(_exact(value), "f").replace("Infinity", "INF")
     if isinstance(value, datetime) and value.tzinfo is not None:
-        return value.astimezone(UTC).isoformat()
+        with suppress(OverflowError):  # the end of the year 9999 in the west keeps its offset
+            return value.astimezone(UTC).isoformat()
     if isinstance(value, date | time_of_day):
         return value.isoformat()
     return str(value) if isinstance(value, str | int | UUID) and not _NOT_XML.search(str(value)) else None
