@@ -302,6 +302,9 @@ def status(file: Path, as_json: bool) -> None:
             _agreed(link.generation_there, found.generation, "unknown there: sends everything"),
         )
     out.print(table)
+    for link in found.links:
+        if link.queries is not None:
+            click.echo(f"aggregated routing queries for {link.site}: {link.queries:,}")
     if second is not None:
         _print_shards(second)
 

@@ -32,7 +32,7 @@ def router(service: Service) -> APIRouter:
             return PlainTextResponse(f"not ready: {said}\n", 503)
         if service.disconnected:
             # Publishing and delivery go on, so a load balancer should keep sending requests.
-            said = "a link to Kafka is down; the console's overview has the cause\n"
+            said = "a link to Kafka is down or still connecting; the console's overview has the cause\n"
             return PlainTextResponse(f"not ready: {said}", 503) if strict else PlainTextResponse(f"ready, but {said}")
         return PlainTextResponse("ready\n")
 
