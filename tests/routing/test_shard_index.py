@@ -23,7 +23,9 @@ def test_a_shard_that_is_far_ahead_of_a_routing_worker_undoes_removals(cluster, 
         index.seek(len(names))
         assert sorted(index.broker) == names
 
-        monkeypatch.setattr(shard_index, "UNDONE_S", 0.0)
-        index.catch_up()
-        index.seek(len(names))
-        assert len(index.broker) == 2
+    with closing(ShardIndex(settings, 0, None)) as restarted:
+        assert len(restarted.broker) == 0
+        for version in (len(names), 2, len(names)):
+            restarted.seek(version)
+            assert sorted(restarted.broker) == names[:version]
+        until(lambda: restarted.catch_up() or not len(restarted.broker), "the removals, again")

@@ -99,7 +99,8 @@ class Shape(NamedTuple):
 def _embeds(wide: _Conjunction, narrow: _Conjunction) -> bool:
     choices = []
     for leaf in wide:
-        implying = [each for each in narrow if each.implies(leaf)]
+        steps, is_prefix = leaf.steps, leaf.operator == "exists"
+        implying = [each for each in narrow if (is_prefix or each.steps == steps) and each.implies(leaf)]
         if not implying:
             return False
         choices.append(implying)

@@ -28,7 +28,7 @@ AT_ONCE = 10_000
 UNDONE = 1_000
 """So many changes can be undone, for documents from a routing worker that had not read them yet."""
 UNDONE_S = 60.0
-"""For so long a removal can be undone, however many changes follow: it may be a move to a shard that is not so far."""
+"""For so long a removal can be undone, however many changes follow. After that, undoing it reloads the shard."""
 
 
 class _Change(NamedTuple):
@@ -55,6 +55,8 @@ class ShardIndex:
         self._subscriptions = LocalSubscriptions(settings.site, self.broker)
         self._ahead: deque[_Change] = deque()
         self._done: deque[_Done] = deque()
+        self._oldest = 0
+        """Seeking an older version than this would miss a subscription."""
         self._watch = TopicWatch(Catalog(settings), [self._topic])
         options = {"enable_partition_eof": True, "auto_offset_reset": "earliest", "fetch_wait_max_ms": 100}
         self._reader = clients.consumer(settings.cluster(), settings.group, **options)
@@ -72,6 +74,11 @@ class ShardIndex:
         """Apply the records before this offset, and undo later ones."""
         if self._watch.recreated():
             self._start()
+        if version < self._oldest:
+            # The removal may be a move to a shard that matched the document without it.
+            self._subscriptions.apply(dict.fromkeys(self.broker))
+            self._rewind()
+            self._keeps_all = True  # the input partitions of a backlog may be far apart
         undone: dict[str, Subscription | None] = {}
         while self._done and self._done[-1].change.offset >= version:
             change, undone[change.name], _ = self._done.pop()
@@ -88,15 +95,21 @@ class ShardIndex:
 
     def catch_up(self) -> None:
         """Apply what has arrived, without waiting."""
+        self._keeps_all = False
         self._read(0)
         self.seek(self._read_to)
 
-    def _start(self) -> None:
+    def _rewind(self) -> None:
         self._reader.assign([TopicPartition(self._topic, 0, clients.OFFSET_BEGINNING)])
-        self._read_to = 0
+        self._read_to = self._oldest = 0
         self._ahead.clear()
-        self._done = deque(maxlen=UNDONE)
+        self._done.clear()
+
+    def _start(self) -> None:
+        self._rewind()
+        self._keeps_all, self._undone_s = False, 0.0
         self.seek(self._end())
+        self._undone_s = UNDONE_S
         # Compaction may have dropped the version that an addition replaced, so it stays: twice is better than never.
         self._done = deque(one._replace(before=one.before or one.change.subscription) for one in self._done)
 
@@ -141,7 +154,11 @@ class ShardIndex:
             if before is not None or change.subscription is not None:
                 changed[name] = change.subscription
                 done.append(_Done(change, before, now))
-        while len(done) > UNDONE and (done[0].change.subscription is not None or now - done[0].at >= UNDONE_S):
+        while len(done) > UNDONE and not self._keeps_all:
+            if done[0].change.subscription is None:
+                if now - done[0].at < self._undone_s:
+                    break
+                self._oldest = done[0].change.offset + 1
             done.popleft()
         if changed:
             self._subscriptions.apply(changed)
