@@ -440,7 +440,7 @@ class Broker(OldBroker):
         arrival: datetime | Sequence[datetime] | None = None,
         shares: int = 1,
     ) -> MatchReport:
-        """Match many documents at once, on several threads and outside the interpreter's lock.
+        """Match many documents at once, on several threads and without the GIL.
 
         `documents` is a sequence of `Document`, bytes or text, or an Arrow array or chunked array of binary or string
         type. A document that cannot be processed is a row of the report's `errors`. `streams` has the stream of each

@@ -64,7 +64,7 @@ def run(file: Path, metrics: int | None, checkpoint: str | None, trigger: float,
     """Route the documents of a site until it is stopped.
 
     Each document is forwarded to the neighbours that want it, and matched with the subscriptions of this site, in
-    Kafka's transactions: nothing is lost or doubled, whenever a worker stops. Start as many as you like; they share
+    Kafka's transactions: nothing is lost or duplicated, whenever a worker stops. Start as many as you like; they share
     the work. With --spark start one, and no others. With the setting "shards", each shard needs a worker, too.
 
     \b
