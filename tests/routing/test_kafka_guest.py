@@ -165,10 +165,11 @@ def test_an_unsupported_group_protocol_ends_the_worker(cluster: Cluster, tmp_pat
             start()
 
 
-def test_most_queries_keeps_subscription_ids_at_home(cluster: Cluster, tmp_path: Path) -> None:
-    sites = Sites(tmp_path, cluster[0], [("a", "a")], most_queries=1000)
+@pytest.mark.parametrize("settings", [{"most_queries": 1000, "aggregate": False}, {}])
+def test_subscription_ids_stay_at_home(cluster: Cluster, tmp_path: Path, settings) -> None:
+    sites = Sites(tmp_path, cluster[0], [("a", "b")], **settings)
     sites.register("a", ("customer-17", "/order"))
-    with sites.running():
+    with sites.running("a"):
         until(lambda: bool(sites.read("a", "interests")), "the announcement")
     announced = str(sites.read("a", "interests"))
     assert "/order" in announced

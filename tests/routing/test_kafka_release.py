@@ -101,8 +101,10 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
 
 
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
-    """The same input leads to the release's records and offset metadata, except for two headers more."""
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, aggregate=False)
+    """On the release's topics, the same input leads to its records and offset metadata, with two headers more."""
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
+    for name, topic in saved(sites)["topics"].items():
+        sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"]})
     paris, oslo = sites.settings["paris"], sites.settings["oslo"]
     scenario.register(sites.settings)
     with sites.running():

@@ -12,11 +12,14 @@ from typing import Any
 import pyarrow as pa
 import pytest
 
+from sardonyx import Broker
 from sardonyx.errors import SettingsError
 from sardonyx.routing import Record
 from sardonyx.routing.kafka import SiteSettings, clients
 from sardonyx.routing.kafka.catalog import Catalog
+from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.status import has_workers, status
+from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -31,6 +34,7 @@ def all_but_spark(settings: SiteSettings, home: Path, joins: bool = False) -> It
     runner: Any = SparkRunner.__new__(SparkRunner)
     runner.settings, runner._home, runner._catalog, runner._offsets = settings, home, Catalog(settings), {}
     runner._stop, runner._checkpoint = threading.Event(), SiteCheckpoint(home, settings)
+    runner._dispatcher = Dispatcher(settings, LocalSubscriptions(settings.site, Broker()), lambda: True, defers=False)
     runner._has_joins = lambda: joins
     with closing(clients.consumer(settings.cluster(), settings.group)) as runner._reader:
         runner._connect()

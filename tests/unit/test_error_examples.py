@@ -55,6 +55,7 @@ ELSEWHERE = {
     "missing_document_id": "of rows in Spark: see test_spark_columns",
     "source": "of large files in Spark: see test_spark_records",
     "join_state": "of streams: see the tests of Spark",
+    "lookup_failed": "of look-ups in the store: see store/lookups/test_failures",
     "quota": "of tenants in the service: see tenants/test_quotas",
 }
 """Kinds without an example here, and why."""

@@ -91,6 +91,7 @@ def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, t
 def test_the_command_line_refuses(tmp_path):
     (tmp_path / "queries.txt").write_text(OVER)
     (tmp_path / "order.xml").write_text(order("").payload)
-    result = CliRunner().invoke(main, ["match", "-s", str(tmp_path / "queries.txt"), str(tmp_path / "order.xml")])
+    arguments = ["match", "-s", str(tmp_path / "queries.txt"), str(tmp_path / "order.xml")]
+    result = CliRunner().invoke(main, arguments, env={"COLUMNS": "1000"})
     assert result.exit_code == codes.REFUSED
     assert REFUSAL in " ".join(result.output.split())
