@@ -29,11 +29,3 @@ def _stays_on_loopback(refusals: TextIO) -> Iterator[None]:
     yield
     if refused := refusals.read():
         pytest.fail(f"the test tried to leave loopback:\n{refused}", pytrace=False)
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int | None:
-    """One more than there are cores, since tests of Kafka and the service mostly wait."""
-    if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
-        return None
-    return 1 + (len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
