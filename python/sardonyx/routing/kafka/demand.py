@@ -44,7 +44,7 @@ class Demand:
         settings = self._settings
         if not settings.neighbours and self.aggregator is not None:
             return
-        table = tabular.from_records((one, None) for one in changed.values() if one is not None).table
+        table = tabular.table_of([one for one in changed.values() if one is not None])
         errors = pa.record_batch(_core.decompose(table, settings.limits.for_core())["errors"])
         refused = table["subscription_id"].take(errors["row"]).combine_chunks()
         table = table.filter(pc.invert(pc.is_in(table["subscription_id"], refused)))

@@ -152,7 +152,7 @@ def queries_at(settings: SiteSettings, site: str) -> pa.Table | None:
         broker = registered(settings.at(site))
     except KafkaException:
         return None
-    return conditions(tabular.from_records((broker[name], None) for name in broker).table)
+    return conditions(tabular.table_of([broker[name] for name in broker]))
 
 
 def has_workers(settings: SiteSettings) -> bool:

@@ -40,7 +40,7 @@ class LocalSubscriptions:
 
     def apply(self, changed: Mapping[str, Subscription | None]) -> None:
         """Register or replace subscriptions by id, and remove those that are None."""
-        table = tabular.from_records((one, None) for one in changed.values() if one is not None).table
+        table = tabular.table_of([one for one in changed.values() if one is not None])
         self.transformations.difference_update(
             [name for name, one in changed.items() if one and one.language != "xquery"]
         )
