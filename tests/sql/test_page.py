@@ -29,11 +29,12 @@ def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytes
             arguments = [str(tmp_path / each) if each.endswith(".csv") else each for each in arguments]
             done = CliRunner().invoke(main, arguments)
             assert done.exit_code == 0, done.output
+            assert ("is installed" in done.stderr) == ("install" in arguments)
         elif text.startswith("id,query"):
             (tmp_path / next(files)).write_text(text)
             continue
         elif language == "sql":
-            rows = sql(database, *text.strip().removesuffix(";").split(";\n"))
+            rows = sql(database, *re.split(r";\n+(?=CREATE|INSERT|SELECT)", text))
             printed = "".join(" | ".join(map(str, row)) + "\n" for row in rows)
         elif language == "text":
             assert printed == text
@@ -42,7 +43,7 @@ def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytes
             exec(text.replace("postgresql://localhost/shop", database), {})
             assert capsys.readouterr().out == "o1 big-orders\no1 swiss-orders\no2 books\n"
         ran += 1
-    assert ran == 12
+    assert ran == 13
 
     # The view that compares documents with another table.
     sql(
@@ -68,6 +69,16 @@ def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytes
         ]
         assert (len(ids), len(set(ids))) == (2, distinct)
 
+    # The trigger on an xml column, whatever encoding a value declares and the client has.
+    (tmp_path / "city.csv").write_text("id,query\ncity,/sale[city = 'Zürich']\n", encoding="utf-8")
+    arguments = ["relational", "register", database, "--schema", "sardonyx", "-s", str(tmp_path / "city.csv")]
+    assert CliRunner().invoke(main, arguments).exit_code == 0
+    sale = "<sale><city>Zürich</city></sale>"
+    values = f"""(1, '<?xml version="1.0" encoding="ISO-8859-1"?>{sale}'), (2, NULL), (3, '{sale}')"""
+    sql(database, "SET client_encoding = 'WIN1252'", f"INSERT INTO purchase VALUES {values}")
+    found = sql(database, "SELECT document_id FROM sardonyx.notification WHERE subscription_id = 'city' ORDER BY 1")
+    assert found == [("1",), ("3",)]
+
     # The privileges of the page suffice for its functions.
     sql(
         database,
@@ -77,6 +88,14 @@ def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytes
     )
     backtest = "SELECT count(*) > 0 FROM sardonyx.document AS d, sardonyx.notifications_of(d.number)"
     assert sql(database, "SET ROLE page_editor", "SELECT sardonyx.match_waiting()", backtest) == [(True,)]
+    sql(
+        database,
+        "CREATE ROLE page_reader; GRANT USAGE ON SCHEMA sardonyx TO page_reader",
+        "GRANT SELECT ON sardonyx.notification, sardonyx.document TO page_reader",
+    )
+    joined = "SELECT count(sardonyx.document_content(d.payload)) FROM sardonyx.notification AS n JOIN sardonyx.document"
+    joined += " AS d ON d.number = n.document WHERE subscription_id = 'city'"
+    assert sql(database, "SET ROLE page_reader", joined) == [(2,)]
 
 
 def test_commands(tmp_path: Path) -> None:

@@ -282,6 +282,7 @@ def install(store: str | None, schema: str | None, prints: bool) -> None:
     with _opened(store, schema, installation.check_installing, makes="://" in store) as opened:
         installation.install(opened)
         _tell(undecidable_in_database(opened))
+    click.echo("in-database matching is installed", err=True)
 
 
 @relational.command()

@@ -32,7 +32,7 @@ _TO_DRAIN = {
 }
 
 _BEYOND = {
-    "xpath": "it is too large for xpath(), or calls a function that XPath 1.0 lacks, such as sx:lookup",
+    "xpath": "it calls a function that XPath 1.0 lacks, such as sx:lookup, or is too large for xpath()",
     "xpath3": "xpath() knows only XPath 1.0",
     "xquery": "it is a transformation",
 }
