@@ -23,4 +23,4 @@ delivery = network.publish("paris", *(Document(name, text) for name, text in ALE
 for name in ALERTS:
     print(f"{name}: " + " -> ".join(["paris", *(to for _, to, document in delivery.forwarded if document == name)]))
 for site, notifications in delivery.notifications.items():
-    print(f"{site}: " + ", ".join(f"{news.subscription_id} of {news.document_id}" for news in notifications))
+    print(f"{site}: " + ", ".join(f"{each.subscription_id} of {each.document_id}" for each in notifications))

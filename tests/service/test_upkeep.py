@@ -186,6 +186,7 @@ def test_backup_and_restore(tmp_path: Path) -> None:
         service.register(Subscription("b", "/a"))
         await service.close()
         assert call("backup", copy, "--data", data)[0] == 2
+        assert "--config" in call("backup", tmp_path / "other.db", "--data", tmp_path / "elsewhere")[1]
         assert call("restore", copy, "--data", data)[0] == 2
         assert call("restore", copy, "--data", tmp_path / "new")[0] == 0
         again = Service(ServiceSettings(data=tmp_path / "new"))

@@ -57,7 +57,7 @@ class Network:
     >>> delivery.forwarded, list(delivery.notifications)
     ((('paris', 'london', '1'),), ['london'])
     >>> delivery = network.publish("paris", Document("2", "<alert><severity>Severe</severity></alert>"))
-    >>> [(site, news.subscription_id) for site, heard in delivery.notifications.items() for news in heard]
+    >>> [(site, each.subscription_id) for site, found in delivery.notifications.items() for each in found]
     [('london', 'all'), ('oslo', 'severe')]
     """
 

@@ -47,7 +47,7 @@ def router(service: Service) -> APIRouter:
         limit: Annotated[int, Query(ge=1, le=1000)] = 100,
         follow: Annotated[bool, Query(description="Stream JSON lines, and keep following new notifications.")] = False,
     ) -> Response:
-        """Notifications in log order; with `follow`, as a stream of JSON lines.
+        """Notifications in log order; with `follow`, as a stream of JSON lines, in which empty lines are keep-alives.
 
         If some after `after` were deleted meanwhile, the header `Sardonyx-Gap` has the number of the last one; with
         `follow` it is the first line, `{"gap": {"up_to": NUMBER}}`.

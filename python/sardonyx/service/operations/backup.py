@@ -24,7 +24,7 @@ def backup(settings: ServiceSettings, target: Path) -> int:
     """
     source = _file(settings)
     if not source.exists():
-        raise SettingsError(f"{source} does not exist: nothing was stored yet")
+        raise SettingsError(f"{source} does not exist; give the service's --config or --data")
     return copy_store(source, local_path(target, "the backup file"))
 
 

@@ -76,9 +76,9 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     """Read the files that a pipeline wrote to `path`, in either layout and by any release.
 
     The columns are `document_id`, `subscription_id`, `notification_id`, `result`, `document_ids` and `error` (null for
-    notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored.
-    `file_format` is the sink's; by default it is detected. Needs classic Spark; thread-safe. Raises `SettingsError` if
-    the directory holds no results.
+    notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
+    only the layout of release 3cc8c1a has the last two. `file_format` is the sink's; by default it is detected. Needs
+    classic Spark; thread-safe. Raises `SettingsError` if the directory holds no results.
 
         read_results(spark, "results").where("error IS NULL")
     """
