@@ -6,10 +6,11 @@ machine changes them little. The answers of each peer are compared with ours bef
 
 from __future__ import annotations
 
+import json
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 import pyarrow as pa
@@ -44,10 +45,21 @@ def _ours_ms(broker: Broker, documents: Sequence[bytes]) -> float:
     return _processor_ms(lambda: broker.match_batch(payloads, threads=1), 20, len(documents))
 
 
+def _size(title: str, documents: Sequence[bytes]) -> Figure:
+    return Figure(title, "mean document", sum(map(len, documents)) / len(documents), "bytes")
+
+
 def _compared(title: str, peer: str, theirs: float, ours: float) -> Iterator[Figure]:
     yield Figure(title, peer, theirs, "ms/document")
     yield Figure(title, "Sardonyx", ours, "ms/document")
     yield Figure(title, f"{peer} against Sardonyx", theirs / ours, "times")
+
+
+def _peak(title: str, queries: Iterable[str], documents: Sequence[bytes], method: str, **fields: object) -> Figure:
+    """Peak RSS of a process that holds no baseline: it registers the queries, and handles the documents once."""
+    with sardonyx(sys.executable, list(queries), documents, method, **fields) as process:
+        process.cpu_seconds(1)
+        return Figure(title, "Sardonyx, peak RSS", process.peak_megabytes(), "MB")
 
 
 def _million() -> Iterator[Figure]:
@@ -63,8 +75,7 @@ def _million() -> Iterator[Figure]:
         saved = Path(folder) / "index.sdx"
         broker.save(saved)
         yield Figure(title, "opening the saved index", _processor_ms(lambda: Broker.load(saved), 5, 1), "ms")
-    with sardonyx(sys.executable, list(workload.subscriptions), list(workload.documents)) as process:
-        yield Figure(title, "peak memory of a process that registers them", process.peak_megabytes(), "MB")
+    yield _peak(title, workload.subscriptions, list(workload.documents), "match_batch")
 
 
 def _lxml_ms(workload: Workload, broker: Broker, documents: list[bytes]) -> float:
@@ -81,6 +92,9 @@ def _filters(name: str, kind: str, title: str) -> Iterator[Figure]:
     broker, documents = Broker(), list(workload.documents)
     broker.register_many(workload.batches())
     yield from _compared(title, "lxml", _lxml_ms(workload, broker, documents), _ours_ms(broker, documents))
+    yield _size(title, documents)
+    namespaces = json.dumps(dict(workload.namespaces()))
+    yield _peak(title, workload.subscriptions, documents, "match_batch", namespaces=namespaces)
 
 
 def _quotes() -> Iterator[Figure]:
@@ -96,6 +110,8 @@ def _quotes() -> Iterator[Figure]:
     theirs = _processor_ms(lambda: [peer.match(each) for each in fields], 3, len(fields))
     yield from _compared("10,000 filters, quotes", "mokaccino", theirs, ours)
     yield from _compared("10,000 filters, quotes", "lxml", _lxml_ms(workload, broker, documents), ours)
+    yield _size("10,000 filters, quotes", documents)
+    yield _peak("10,000 filters, quotes", workload.subscriptions, documents, "match_batch")
 
 
 def _saxon() -> Iterator[Figure]:
@@ -110,6 +126,8 @@ def _saxon() -> Iterator[Figure]:
             raise AssertionError("Saxon finds another number of results")
     theirs = _processor_ms(lambda: [peer.transform(peer.parse(document)) for document in sample], 3, len(sample))
     yield from _compared("1,000 transformations", "Saxon", theirs, _ours_ms(broker, documents))
+    yield _size("1,000 transformations", documents)
+    yield _peak("1,000 transformations", queries, documents, "match_batch", language="xquery")
 
 
 def _joins() -> Iterator[Figure]:
@@ -122,6 +140,8 @@ def _joins() -> Iterator[Figure]:
             raise AssertionError(f"{name} finds {theirs.found}, Sardonyx {ours.found}")
         yield from _compared("1,000 joins of two documents", name, theirs.later_ms, ours.later_ms)
         yield from _compared("1,000 joins, first pair", name, theirs.first_ms, ours.first_ms)
+    yield _size("1,000 joins of two documents", drawn.documents)
+    yield _peak("1,000 joins of two documents", drawn.queries, 2 * drawn.documents, "publish", language="xscl")
 
 
 def run(full: bool) -> Iterator[Figure]:

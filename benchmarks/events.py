@@ -78,8 +78,11 @@ def _compare(subscriptions: int, items: int, pythons: dict[str, str], rounds: in
             contenders[name] = Local(loop(work.queries), work.documents[: max(2, _LOOP_EVALUATIONS // subscriptions)])
         require_same_answers(contenders)
         times = interleaved_us(contenders, rounds)
+        peaks = {name: each.peak_megabytes() for name, each in contenders.items() if isinstance(each, Process)}
     for name, time in times.items():
         yield Figure(title, name, time, "µs/document")
+    for name, peak in peaks.items():
+        yield Figure(title, f"{name}, peak RSS", peak, "MB")
     ratio = times["Event Ruler"] / times["Sardonyx"]
     yield Figure(title, "Event Ruler / Sardonyx", ratio, "times", 2 if subscriptions == 100_000 else None, True)
 

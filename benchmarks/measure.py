@@ -8,11 +8,22 @@ import platform
 import statistics
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-__all__ = ["Figure", "in_turns_ms", "machine", "median_ms", "median_ratio", "peak_bytes", "resident_bytes", "write"]
+__all__ = [
+    "Figure",
+    "in_turns_ms",
+    "machine",
+    "median_ms",
+    "median_ratio",
+    "peak_bytes",
+    "resident_bytes",
+    "spark_peaks",
+    "write",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +91,22 @@ def peak_bytes(pid: int) -> int:
     """The peak RSS of a process so far."""
     status = Path(f"/proc/{pid}/status").read_text(encoding="ascii")
     return int(status.partition("VmHWM:")[2].split()[0]) * 1024
+
+
+def spark_peaks(title: str, driver: int) -> list[Figure]:
+    """Peak RSS so far of a PySpark driver in local mode, its JVM, and the largest Python worker that still runs."""
+    family = [driver]
+    for pid in family:
+        for file in Path(f"/proc/{pid}/task").glob("*/children"):
+            with suppress(OSError):  # the thread has ended
+                family += map(int, file.read_text(encoding="ascii").split())
+    peaks = {"driver": peak_bytes(driver), "JVM": 0, "largest Python worker": 0}
+    for pid in family[1:]:
+        with suppress(OSError, IndexError):  # the process has ended
+            is_jvm = Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "java\n"
+            name = "JVM" if is_jvm else "largest Python worker"
+            peaks[name] = max(peaks[name], peak_bytes(pid))
+    return [Figure(title, f"peak RSS, {name}", peak / 1e6, "MB") for name, peak in peaks.items()]
 
 
 def machine() -> dict[str, Any]:

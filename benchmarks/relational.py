@@ -24,6 +24,7 @@ from benchmarks.peers.sql_plans import MODELLED, PLANS, SqlPlans
 from benchmarks.quotes import Quotes
 from sardonyx import Broker
 from sardonyx.relational import Matcher, install
+from sardonyx.relational.tables import TABLES
 from sardonyx.store import Store
 from sardonyx.workloads import load
 
@@ -101,6 +102,7 @@ def _workload(name: str, subscriptions: int, shape: dict[str, float], stack: Exi
             matcher.close()
         if name == "stock":
             yield _alone(server, documents, title)
+            yield Figure(title, "postgresql, matching tables and indexes", _bytes(server) / subscriptions, "bytes each")
             yield _in_little_memory(file, title)
         elif subscriptions == _IN_DATABASE:
             yield replace(_alone(server, documents.slice(0, 100), title), bar=None)
@@ -165,6 +167,13 @@ def _alone(store: Store, documents: pa.Array, title: str) -> Figure:
                     copy.write_row((f"{number}-{place}", payload))
             times.append(_server_seconds(pid) - began)
     return Figure(title, "in-database matching", len(payloads) / min(times), "documents/s", 3_000.0, at_least=True)
+
+
+def _bytes(store: Store) -> int:
+    """The size of the matching tables in PostgreSQL, with their indexes."""
+    with store.writing() as connection:
+        sizes = (connection.exec_driver_sql(f"SELECT pg_total_relation_size('{name}')").scalar_one() for name in TABLES)
+        return int(sum(sizes))
 
 
 def _in_little_memory(file: Path, title: str) -> Figure:

@@ -14,7 +14,7 @@ from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
 import sardonyx
-from benchmarks.measure import Figure
+from benchmarks.measure import Figure, peak_bytes, spark_peaks
 from sardonyx import Broker, Document
 from sardonyx.routing.kafka import clients
 
@@ -119,6 +119,7 @@ def run(full: bool) -> Iterator[Figure]:
         yield Figure(title, "worker, CPU time of a document", cpu / count * 1e6, "us", 70)
         yield Figure(title, "of this, matching", _matching_us(documents, [*filters, ("all", "/*")]), "us")
         yield Figure(title, "worker, many at once", count / took, "documents/s", 8_000, at_least=True)
+        yield Figure(title, "worker, peak RSS", peak_bytes(workers["a"].pid) / 1e6, "MB")
         workers["a"].terminate()
         workers["a"].wait()
         read += count
@@ -135,3 +136,4 @@ def run(full: bool) -> Iterator[Figure]:
             took, cpu = time.perf_counter() - began, cpu_s(spark.pid) - before
         yield Figure(title, "Spark, CPU time of a document", cpu / size * 1e6, "us", 180)
         yield Figure(title, "Spark, many at once", size / took, "documents/s", 5_000, at_least=True)
+        yield from spark_peaks(f"{title}, Spark", spark.pid)

@@ -6,6 +6,7 @@ micro-batch, without the JIT compiler. The driver's part is this process and the
 
 from __future__ import annotations
 
+import os
 import tempfile
 import time
 from collections import Counter
@@ -19,7 +20,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from benchmarks.measure import Figure, median_ratio
+from benchmarks.measure import Figure, median_ratio, spark_peaks
 from sardonyx import Broker
 
 __all__ = ["run"]
@@ -39,6 +40,7 @@ def run(full: bool) -> Iterator[Figure]:
     from sardonyx.spark.joins.buckets.stream import STATE_STORE
     from sardonyx.spark.session import local_session
 
+    title = f"Spark, stream joins, batches of {BATCH:,} documents"
     settings = {"spark.sql.shuffle.partitions": str(BUCKETS), "spark.sql.streaming.pollingDelay": "1s"}
     spark = local_session(driver_memory="4g", settings=STATE_STORE | settings)
     try:
@@ -49,6 +51,7 @@ def run(full: bool) -> Iterator[Figure]:
             for _ in range(WARM_UP):
                 driver.step(100)
                 small.step(100)
+            overheads = {way.name: median(way.total[-5:]) * BATCH / 1e6 for way in (driver, small)}
             for way in reversed(ways):
                 for _ in range(way.window + 1):
                     way.step()
@@ -57,13 +60,16 @@ def run(full: bool) -> Iterator[Figure]:
             for _ in range(12 if full else 4):
                 for way in ways:
                     way.step()
+            peaks = spark_peaks(f"{title}, all three streams", os.getpid())
             for way in ways:
                 way.query.stop()
     finally:
         spark.stop()
     if driver.answers != small.answers:
         raise AssertionError(f"the answers differ: {driver.answers} and {small.answers}")
-    title = f"Spark, stream joins, batches of {BATCH:,} documents"
+    yield from peaks
+    for name, seconds in overheads.items():
+        yield Figure(title, f"{name}, CPU time of a batch of 100", seconds, "s")
     for way in ways:
         details = {"total_us": way.total, "driver_us": way.serial, **way.each.join_stats}
         yield Figure(title, way.name, median(way.total), "µs", details=details)

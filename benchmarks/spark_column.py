@@ -18,7 +18,7 @@ import pyarrow.parquet as pq
 
 from benchmarks.corpora import leaf_filters
 from benchmarks.data import CORPORA, corpus, table
-from benchmarks.measure import Figure, median_ratio
+from benchmarks.measure import Figure, median_ratio, spark_peaks
 
 __all__ = ["run"]
 
@@ -57,6 +57,8 @@ def run(full: bool, against: str | None = None) -> Iterator[Figure]:
                 if against and name != "other":
                     ratios[name].append(median_ratio(totals["other"], times))
                     yield Figure(f"Spark column, {title}", f"{name}, speed-up", ratios[name][-1], "times")
+        for name, job in jobs.items():
+            yield from spark_peaks(f"Spark column, {name}", job.pid)
     for name, each in ratios.items():
         yield Figure("Spark column, geometric mean", f"{name}, speed-up", geometric_mean(each), "times")
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.endpoints import Installation, interleaved_ms
-from benchmarks.measure import Figure, median_ratio
+from benchmarks.measure import Figure, median_ratio, peak_bytes
 from benchmarks.service import serving
 
 __all__ = ["run"]
@@ -76,6 +76,8 @@ async def _compare(
         work = partial(_publish, customers, count)
         ours, other = zip(*[await interleaved_ms(running, work, 0.7) for _ in range(rounds)], strict=True)
         figures.append(Figure("tenants", f"{name}, {way}", statistics.median(ours) * 1000 / count, "µs/document"))
+        more = statistics.median(one - two for one, two in zip(ours, other, strict=True)) * 1000 / count
+        figures.append(Figure("tenants", f"{name}, {way}, difference", more, "µs/document"))
         figures.append(Figure("tenants", f"{name}, {way}, ratio", median_ratio(ours, other), "times", bar))
     return figures
 
@@ -109,7 +111,12 @@ async def _many(folder: Path, customers: int, rounds: int) -> list[Figure]:
         await register("-join", _JOIN.format("[@customer = #]"), "xscl")
         figures += await _compare(f"{title}, each with a join of its own orders", (many, one), customers, rounds, 1.2)
         await register("-all", _JOIN.format(""), "xscl", 100)
-        return figures + await _compare(f"{title}, 100 with a join of all orders", (many, one), customers, rounds, None)
+        figures += await _compare(f"{title}, 100 with a join of all orders", (many, one), customers, rounds, None)
+        peaks = {f"{customers:,} tenants": many, "one tenant": one}
+        return figures + [
+            Figure("tenants", f"{name}, peak RSS", peak_bytes(each.service.process.pid) / 1e6, "MB")
+            for name, each in peaks.items()
+        ]
 
 
 async def _beside_a_costly_one(folder: Path, rounds: int) -> list[Figure]:

@@ -13,7 +13,7 @@ from sardonyx import Broker
 
 
 def main(folder: Path, method: str) -> None:
-    """Match the documents in `folder` against its subscriptions, with `match_batch` or `match`."""
+    """Match the documents in `folder` against its subscriptions, with `match_batch`, `match` or `publish`."""
     broker = Broker()
     report = broker.register_many(pa.ipc.open_file(folder / "subscriptions").read_all())
     assert not report.refused, report.refused[0]
@@ -21,14 +21,15 @@ def main(folder: Path, method: str) -> None:
     payloads = pa.ipc.open_file(folder / "documents").read_all()["payload"]
     documents = payloads.to_pylist()
     print(json.dumps([[int(each) for each in broker.match(document)] for document in documents]), flush=True)
+    call = getattr(broker, method)
     for line in sys.stdin:
         began = time.thread_time()
         for _ in range(int(line)):
             if method == "match_batch":
-                broker.match_batch(payloads, threads=1)
+                call(payloads, threads=1)
             else:
                 for document in documents:
-                    broker.match(document)
+                    call(document)
         print(time.thread_time() - began, flush=True)
 
 
