@@ -17,7 +17,10 @@ endif
 # Without the job server of make, whose two jobs would be all that cargo may use.
 CARGO := MAKEFLAGS= cargo
 
-PYTEST := $(BIN)/python -m pytest
+# Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
+PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
+# The JVMs of tests end before the optimising compiler pays off.
+SHORT_JVMS := JDK_JAVA_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
 
@@ -98,7 +101,7 @@ wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on
 test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (40 minutes the first time on two cores)
 	$(MAKE) --jobs=2 --no-print-directory OVERLAP=1 install rust-test lint types
 	$(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto --dist loadfile
-	$(PYTEST) -m 'not soak and (spark or alone)'
+	$(SHORT_JVMS) $(PYTEST) -m 'not soak and (spark or alone)'
 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
 	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto --dist loadfile

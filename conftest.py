@@ -12,6 +12,12 @@ _STARTUP = Path(loopback.__file__).with_name("startup")
 collect_ignore = [str(_STARTUP)]
 
 
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers() -> int:
+    """One more than there are cores, since many tests wait for a server."""
+    return len(os.sched_getaffinity(0)) + 1
+
+
 @pytest.fixture(scope="session", autouse=True)
 def refusals(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TextIO]:
     """Guard this process and its children; yields the log of refused connections and look-ups."""
