@@ -19,7 +19,7 @@ CARGO := MAKEFLAGS= cargo
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
-# The JVMs of tests end before the optimising compiler pays off.
+# Without the optimising compiler, two cores have room for two Spark sessions.
 SHORT_JVMS := JDK_JAVA_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
@@ -98,10 +98,11 @@ wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on
 	rm -rf dist/try
 
 # Most of the release build uses one core, so the Rust tests are built meanwhile.
-test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (40 minutes the first time on two cores)
+test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (35 minutes the first time on two cores)
 	$(MAKE) --jobs=2 --no-print-directory OVERLAP=1 install rust-test lint types
 	$(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto --dist loadfile
-	$(SHORT_JVMS) $(PYTEST) -m 'not soak and (spark or alone)'
+	$(PYTEST) -m 'not soak and alone'
+	$(SHORT_JVMS) $(PYTEST) -m 'not soak and spark and not alone' --numprocesses 2 --dist loadfile
 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
 	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto --dist loadfile
