@@ -20,6 +20,7 @@ __all__ = [
     "median_ms",
     "median_ratio",
     "peak_bytes",
+    "process_tree",
     "resident_bytes",
     "spark_peaks",
     "write",
@@ -93,15 +94,21 @@ def peak_bytes(pid: int) -> int:
     return int(status.partition("VmHWM:")[2].split()[0]) * 1024
 
 
+def process_tree(root: int) -> list[int]:
+    """The pids of a process and its descendants, parents first. Any of them may have ended since."""
+    pids = [root]
+    for pid in pids:
+        with suppress(OSError):  # the process has ended
+            for thread in Path(f"/proc/{pid}/task").iterdir():
+                with suppress(OSError):  # the thread has ended
+                    pids += map(int, (thread / "children").read_text(encoding="ascii").split())
+    return pids
+
+
 def spark_peaks(title: str, driver: int) -> list[Figure]:
     """Peak RSS so far of a PySpark driver in local mode, its JVM, and the largest Python worker that still runs."""
-    family = [driver]
-    for pid in family:
-        for file in Path(f"/proc/{pid}/task").glob("*/children"):
-            with suppress(OSError):  # the thread has ended
-                family += map(int, file.read_text(encoding="ascii").split())
     peaks = {"driver": peak_bytes(driver), "JVM": 0, "largest Python worker": 0}
-    for pid in family[1:]:
+    for pid in process_tree(driver)[1:]:
         with suppress(OSError, IndexError):  # the process has ended
             is_jvm = Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "java\n"
             name = "JVM" if is_jvm else "largest Python worker"

@@ -14,7 +14,7 @@ from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
 import sardonyx
-from benchmarks.measure import Figure, peak_bytes, spark_peaks
+from benchmarks.measure import Figure, peak_bytes, process_tree, spark_peaks
 from sardonyx import Broker, Document
 from sardonyx.routing.kafka import clients
 
@@ -27,12 +27,12 @@ _TICKS = os.sysconf("SC_CLK_TCK")
 
 def cpu_s(pid: int) -> float:
     """Processor time of a process and of all below it, of which some may end meanwhile."""
-    try:
-        fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
-        below = " ".join(file.read_text() for file in Path(f"/proc/{pid}/task").glob("*/children")).split()
-    except OSError:
-        return 0.0
-    return sum(map(int, fields[11:15])) / _TICKS + sum(cpu_s(int(child)) for child in below)
+    ticks = 0
+    for each in process_tree(pid):
+        with contextlib.suppress(OSError):
+            fields = Path(f"/proc/{each}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
+            ticks += sum(map(int, fields[11:15]))
+    return ticks / _TICKS
 
 
 def _matching_us(documents: list[bytes], subscriptions: list[tuple[str, str]]) -> float:

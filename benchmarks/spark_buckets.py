@@ -20,7 +20,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from benchmarks.measure import Figure, median_ratio, spark_peaks
+from benchmarks.measure import Figure, median_ratio, process_tree, spark_peaks
 from sardonyx import Broker
 
 __all__ = ["run"]
@@ -138,8 +138,7 @@ def _documents(first: int, count: int, window: int) -> pa.Table:
 def _cpu_seconds(jvm: int) -> Any:
     """CPU time so far, by kind and process or thread."""
     spent: Any = Counter()
-    processes = [jvm]
-    for pid in processes:
+    for pid in process_tree(jvm):
         with suppress(OSError):
             spent["process", pid] = time.clock_gettime(~pid << 3 | 2)  # as clock_getcpuclockid
         for thread in Path(f"/proc/{pid}/task").glob("*"):
@@ -148,8 +147,4 @@ def _cpu_seconds(jvm: int) -> Any:
                 if pid == jvm and name.startswith(("C1 ", "C2 ", *_DRIVER_THREADS)):
                     ticks = (thread / "stat").read_text().rpartition(")")[2].split()[11:13]
                     spent["compiler" if name[0] == "C" else "driver", thread] = sum(map(int, ticks)) / 100
-        for status in Path("/proc").glob("[0-9]*/stat"):
-            with suppress(OSError):
-                if int(status.read_text().rpartition(")")[2].split()[1]) == pid:
-                    processes.append(int(status.parent.name))
     return spent
