@@ -7,16 +7,16 @@ import tempfile
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
 import sqlalchemy as sa
 
 from sardonyx.model import DeadLetter
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
-from sardonyx.store.db import engines
+from sardonyx.store.db import engines, wal
 from sardonyx.store.db.catalog import Catalog, executor
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.db.schema import is_own_file, locate, migrate
@@ -131,22 +131,15 @@ class Database:
         """
         if self.engine.dialect.name != "sqlite":
             return
-        with closing(self.engine.raw_connection()) as pooled:
-            connection: Any = pooled.driver_connection
-
-            def move() -> tuple[int, int]:
-                _, written, moved = connection.execute("PRAGMA wal_checkpoint").fetchone()
-                return written, moved
-
-            # Others write meanwhile. Once all is moved, they begin the log again.
-            _, before = move()
-            for _ in range(_ROUNDS):
-                written, moved = move()
-                if written - before < _FEW_PAGES:
-                    break
-                before = moved
-            with self._turns:
-                move()
+        # Others write meanwhile. Once all pages are copied, the next writer resets the WAL.
+        _, before = wal.checkpoint(self.engine)
+        for _ in range(_ROUNDS):
+            written, copied = wal.checkpoint(self.engine)
+            if written - before < _FEW_PAGES:
+                break
+            before = copied
+        with self._turns:
+            wal.checkpoint(self.engine)
 
     def reusable_bytes(self) -> int:
         """The size of the free pages in SQLite's file; 0 on PostgreSQL."""

@@ -11,6 +11,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError
+from sardonyx.store.db import timeouts, wal
 from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.db.namespace import Namespace, literal
@@ -22,14 +23,12 @@ _CONNECTIONS = 50
 """Nobody who writes should wait for a connection because others read for long."""
 _BUSY_SECONDS = 30
 """How long a writer waits for others on SQLite."""
-_LOG_PAGES = 32_768
-"""When SQLite's log has so many pages of 4 KiB, the next writer moves them into the database, if nobody else does."""
 
 
 def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
     """The engine for a file or URL. Raises `SettingsError` unless that is SQLite or PostgreSQL.
 
-    `defaults` are parameters of libpq, which those of the URL outrank.
+    `defaults` are parameters of libpq in place of those in `timeouts`; the URL and the environment outrank both.
     """
     if "://" not in url:
         url = f"sqlite:///{url}"
@@ -38,17 +37,17 @@ def create(url: str, defaults: Mapping[str, str] | None = None) -> sa.Engine:
     except sa.exc.ArgumentError:
         raise SettingsError(f"{redacted(url)!r} is neither a file nor the URL of a database") from None
     if parsed.get_backend_name() == "postgresql":
-        return _postgresql(parsed.set(query={**(defaults or {}), **parsed.query}))
+        return _postgresql(parsed, defaults or {})
     if parsed.get_backend_name() != "sqlite" or parsed.database in (None, "", ":memory:"):
         raise SettingsError(f"{redacted(url)!r} is not a store; give a SQLite file or a PostgreSQL URL")
     return _sqlite(parsed)
 
 
-def _postgresql(parsed: sa.URL) -> sa.Engine:
+def _postgresql(parsed: sa.URL, defaults: Mapping[str, str]) -> sa.Engine:
     # COPY sends UTF-8, whatever the encoding of the database is.
     engine = sa.create_engine(
         parsed.set(drivername="postgresql+psycopg"),
-        connect_args={"client_encoding": "UTF8"},
+        connect_args={**timeouts.client_parameters(parsed, defaults), "client_encoding": "UTF8"},
         max_overflow=_CONNECTIONS,
         hide_parameters=True,
     )
@@ -58,7 +57,9 @@ def _postgresql(parsed: sa.URL) -> sa.Engine:
         if is_pooled(connection):
             # Prepared statements are session state.
             connection.prepare_threshold = None
-        connection.rollback()
+        else:
+            timeouts.set_on_server(connection)
+        connection.commit()
 
     return engine
 
@@ -90,7 +91,7 @@ def _sqlite(parsed: sa.URL) -> sa.Engine:
             # Spilling would wait for all readers, one of which may be feeding this transaction.
             connection.execute("PRAGMA cache_spill = OFF")
         connection.execute("PRAGMA synchronous = FULL")
-        connection.execute(f"PRAGMA wal_autocheckpoint = {_LOG_PAGES}")
+        wal.configure(engine, connection)
         connection.execute("PRAGMA foreign_keys = ON")
         if not opened and (file := _file_at(path)) is not None:
             opened.append(file)
@@ -101,6 +102,15 @@ def _sqlite(parsed: sa.URL) -> sa.Engine:
         # A transaction that reads first and writes later would fail if another one wrote in between.
         reads = connection.get_execution_options().get("reads", False)
         execute(connection, "BEGIN" if reads else "BEGIN IMMEDIATE")
+        if not reads:
+            # Unlike `info`, this outlasts a connection that is invalidated after its commit.
+            marks: Any = connection.connection.record_info
+            marks["has_written"] = True
+
+    @sa.event.listens_for(engine, "checkin")
+    def limit_wal(_connection: object, record: Any) -> None:
+        if record.record_info.pop("has_written", False):
+            wal.limit(engine)
 
     return engine
 
@@ -174,7 +184,8 @@ def confine(engine: sa.Engine, namespace: Namespace) -> None:
 def private_connection(engine: sa.Engine) -> Any:
     """A new connection of the driver, in autocommit mode, for the caller to close.
 
-    One from the engine's pool might be broken, or have temporary tables of the user's.
+    One from the engine's pool might be broken, or have temporary tables of the user's. On SQLite, call `wal.limit`
+    after each write.
     """
     pooled = engine.pool.recreate().connect()
     connection: Any = pooled.driver_connection

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -54,6 +54,10 @@ class Claim:
     def is_lost(self) -> bool:
         """Whether a write or `holds` has noticed a takeover. That is final, even if the other process has ended."""
         return self._fence is not None and self._fence.is_lost
+
+    def yield_while(self, reason: Callable[[], str | None]) -> None:
+        """Let a standby take over while `reason` returns one. If none does, the claim stays valid."""
+        self._lock.reason_to_yield = reason
 
     def holds(self) -> bool:
         """False once another process has taken over. Asks the database; True while that does not answer."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -27,13 +28,7 @@ _LEASE_SECONDS = 20
 """PostgreSQL ends the lock's session after so long without a heartbeat."""
 _PATIENCE_SECONDS = 10.0
 """A process that was just killed may still hold it."""
-_CLIENT_TIMEOUTS = {
-    "connect_timeout": "10",
-    "tcp_user_timeout": "10000",
-    "keepalives_idle": "5",
-    "keepalives_interval": "2",
-    "keepalives_count": "3",
-}
+_log = logging.getLogger("sardonyx")
 
 
 def open_lock_file(folder: Path) -> int:
@@ -50,8 +45,10 @@ class ServiceLock:
     """
 
     def __init__(self, folder: Path, url: str | None = None, schema: str | None = None) -> None:
-        self._engine = None if url is None else engines.create(url, _CLIENT_TIMEOUTS)
+        self._engine = None if url is None else engines.create(url)
         self._folder, self._schema = folder, schema
+        self.reason_to_yield: Callable[[], str | None] = lambda: None
+        """While this returns a reason, the advisory lock is left to a standby. It must not block."""
         self._file: int | None = open_lock_file(folder)
         self._connection: Any = None
         self._namespace = Namespace()
@@ -81,6 +78,11 @@ class ServiceLock:
                 return f"another process uses the folder {self._folder}"
             if self._engine is None:
                 return None
+            if (reason := self.reason_to_yield()) is not None:
+                if self._is_held:
+                    _log.error("giving up the store's lock, so that a standby can take over: %s", reason)
+                self._disconnect()
+                return reason
             with self._driver_errors(self._engine):
                 obstacle = self._renew_or_take(self._engine)
             if obstacle is None and self._heartbeat.ident is None:
