@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from typing import Any
+from weakref import WeakValueDictionary
 
 import aiohttp
 
@@ -28,6 +30,10 @@ from sardonyx.store.delivery.endpoints import Progress
 __all__ = ["Dispatcher"]
 
 _REPAIR_SECONDS = 5.0
+_CHANGE_WAIT_SECONDS = 20.0
+"""How long a change of an endpoint waits for the answer to a message; longer than a webhook's timeout."""
+_STOP_WAIT_SECONDS = 2.0
+"""How long stopping waits for such answers."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -49,6 +55,8 @@ class Dispatcher:
         self._journal = Journal(store, on_answer)
         self._client: aiohttp.ClientSession | None = None
         self._workers: dict[str, asyncio.Task[None]] = {}
+        self._sending: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """By endpoint, the lock that its worker holds while a message is on its way."""
         self._changing = asyncio.Lock()
         self._writer: asyncio.Task[None] | None = None
 
@@ -80,8 +88,12 @@ class Dispatcher:
                 await self._start_workers()
 
     async def stop(self) -> None:
-        """Stop all workers; what they were sending is sent again at the next start."""
+        """Stop all workers; a message that gets no answer soon is sent again at the next start."""
         client, self._client = self._client, None
+        busy = {name for name, sending in self._sending.items() if sending.locked()}
+        for name in self._workers.keys() - busy:
+            self._workers[name].cancel()
+        await asyncio.gather(*map(self._stop_after_answer, busy))
         await self._stop_workers()
         await self._topics.close()
         if client is not None and self._writer is not None:
@@ -90,9 +102,33 @@ class Dispatcher:
             await self._writer
             await self._journal.write()
 
+    async def _stop_after_answer(self, endpoint_id: str) -> None:
+        async with self._between_messages(endpoint_id, _STOP_WAIT_SECONDS):
+            if worker := self._workers.get(endpoint_id):
+                worker.cancel()
+
+    @asynccontextmanager
+    async def _between_messages(self, endpoint_id: str, seconds: float) -> AsyncIterator[None]:
+        """Wait until no message is on its way to an endpoint, and start none during the block.
+
+        Cancelling a worker does not recall its message, so the next worker would send that message again.
+        """
+        sending, is_held = self._sending.setdefault(endpoint_id, asyncio.Lock()), False
+        try:
+            async with asyncio.timeout(seconds):
+                is_held = await sending.acquire()
+        except TimeoutError:
+            _log.warning("no answer from the endpoint %s in %g s; it may get a message twice", endpoint_id, seconds)
+        try:
+            yield
+        finally:
+            if is_held:
+                sending.release()
+
     async def change(self, endpoint_id: str, write: Callable[..., None] | None = None, **values: Any) -> None:
         """Stop an endpoint's worker, call `write(store, endpoint_id, **values)`, and restart it from the store."""
-        async with self._changing:
+        # In this order, so that a slow endpoint does not delay changes of the others.
+        async with self._between_messages(endpoint_id, _CHANGE_WAIT_SECONDS), self._changing:
             worker = self._workers.pop(endpoint_id, None)
             if worker is not None:
                 worker.cancel()
@@ -134,6 +170,7 @@ class Dispatcher:
     async def _deliver(self, endpoint_id: str, row: Any, empty_up_to: int) -> None:
         """Deliver to an endpoint; without its `row` as the store has it."""
         progress: Progress | None = None
+        sending = self._sending.setdefault(endpoint_id, asyncio.Lock())
         while True:
             try:
                 if row is None:
@@ -144,7 +181,8 @@ class Dispatcher:
                 if not may_receive(row):
                     return
                 progress, sender = progress or _progress(row), self._sender(row)
-                await Worker(progress, self._log, sender, self._clock, self._journal, self._tell).run(empty_up_to)
+                worker = Worker(progress, self._log, sender, self._clock, self._journal, self._tell, sending)
+                await worker.run(empty_up_to)
             except Exception:  # noqa: BLE001  it is logged
                 # Whatever it is, it must not end delivery.
                 _log.exception("delivery to the endpoint %s was interrupted; restarting", endpoint_id)

@@ -133,15 +133,15 @@ async def resume(
     that is with what comes from now on. What arrived before is delivered again. Raises `SettingsError`.
     """
     known = await _known(account, endpoint_id)
-    if after is None:
-        after = known.cursor
     if newest or since is not None:
         after = await asyncio.to_thread(log.number_before, account.store, since)
     _, last = await asyncio.to_thread(account.ends)
-    if after > max(last, known.cursor):
+    if after is not None and after > max(last, known.cursor):
         raise SettingsError(f"after is {after}; the last notification has the number {last}")
     values: dict[str, Any] = dict.fromkeys(("tried_up_to", "failing_since", "due_at", "paused_at", "paused_reason"))
-    values |= {"attempts": 0, "cursor": after, "changed_at": account.clock.now()}
+    values |= {"attempts": 0, "changed_at": account.clock.now()}
+    if after is not None:  # otherwise the worker's cursor holds, which may be ahead of `known.cursor`
+        values["cursor"] = after
     await account.service.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
     return await _known(account, endpoint_id)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import random
 from collections import deque
@@ -52,8 +53,11 @@ class Worker:
     """Delivers to one endpoint until it is paused or cancelled."""
 
     def __init__(
-        self, progress: Progress, log: Log, sender: Transport, clock: Clock, journal: Journal, tell: Tell
-    ) -> None:
+        self, progress: Progress, log: Log, sender: Transport, clock: Clock, journal: Journal, tell: Tell,
+        sending: asyncio.Lock,
+    ) -> None:  # fmt: skip
+        """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else."""
+        self._sending = sending
         self._progress = progress
         self._log = log
         self._sender = sender
@@ -132,9 +136,14 @@ class Worker:
         due_at = self._progress.due_at
         if due_at is not None and due_at - self._clock.now() < _IMPLAUSIBLE:
             await self._clock.sleep_until(due_at)
-        answer = await self._sender.post(message)
-        self._journal.record(self._progress.endpoint_id, message, answer)
+        answer = await self._post(message)
         self._progress.tried_up_to = None
+        return answer
+
+    async def _post(self, message: Message) -> Answer:
+        async with self._sending:
+            answer = await self._sender.post(message)
+        self._journal.record(self._progress.endpoint_id, message, answer)
         return answer
 
     def _arrived(self, count: int) -> None:
@@ -170,8 +179,7 @@ class Worker:
         # It may refuse the next ones too: each time a further one is tried.
         entry = others[further % len(others)]
         message = await self._sender.compose([entry])
-        answer = await self._sender.post(message)
-        self._journal.record(self._progress.endpoint_id, message, answer)
+        answer = await self._post(message)
         if answer.is_taken:
             self._ahead.add(entry.number)
         return answer.is_taken
