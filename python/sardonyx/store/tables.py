@@ -134,6 +134,7 @@ subscription = Table(
     Column("is_isolated", Boolean),
     Column("suspended_at", MOMENT),
     Column("suspended_reason", Text),
+    Column("size_bytes", NUMBER),
     sqlite_autoincrement=True,
 )
 """The subscriptions as they are now. `version` is the change that brought each one, `namespaces` a JSON object.
@@ -142,6 +143,7 @@ subscription = Table(
 `endpoint`, notifies only of documents about `area` (GeoJSON), and tells the owner if no document matches for
 `expect_every_seconds`. It counts the matches since the last change, some time after they happen.
 A suspended subscription is not matched. One that `is_isolated` is a tenant's join, which only the service matches.
+`size_bytes` is what a tenant's subscription counts against its quota; null if the service has not measured it.
 """
 
 _has_delay = subscription.c.delay_seconds.is_not(None)
@@ -287,6 +289,8 @@ former_subscription = Table(
     ),
     Column("until_version", NUMBER, nullable=False),
     Column("changed_at", MOMENT, nullable=False, server_default=_NOW),
+    Column("area", Text),
+    Column("size_bytes", NUMBER),
 )
 """Subscriptions with a delay that were replaced or removed by the change `until_version`: documents before it wait."""
 

@@ -9,11 +9,12 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 from pydantic_core import to_json
 
+from sardonyx.service.operations.stalls import Stalls
 from sardonyx.store import Store
 from sardonyx.store.delivery import log
 from sardonyx.store.delivery.log import Filter
@@ -175,6 +176,8 @@ class Log:
         self.on_rewind: Callable[[int], Awaitable[None]] | None = None
         """Moves stored cursors back to the last surviving number; called again if it raises."""
         self.is_closed = False
+        self.stalls = Stalls()
+        """Times what delivery asks of the store."""
         self._store = store
         self._followers: dict[Filter, set[Follower]] = {}
         self._written = asyncio.Event()
@@ -263,14 +266,16 @@ class Log:
             await self._catch_up()
 
     async def _catch_up(self) -> None:
-        up_to = await asyncio.to_thread(self._log_end.advance)
+        up_to = await self.stalls.run("finding the end of the log", self._log_end.advance)
         while self._log_end.rewound_to is not None:
             await self._rewind(up_to)
-            up_to = await asyncio.to_thread(self._log_end.advance)
+            up_to = await self.stalls.run("finding the end of the log", self._log_end.advance)
         while self.end < up_to:
             self._newcomers.clear()
             filters = set(self._stream_filters)
-            found = await asyncio.to_thread(self._read_followed, self.end, up_to, filters) if self._followers else []
+            found = []
+            if self._followers:
+                found = await self.stalls.run("reading the log", self._read_followed, self.end, up_to, filters)
             by_key: dict[Filter, list[Entry]] = {}
             for entry in found:
                 endpoint, name = entry.notification.endpoint or "", entry.notification.subscription_id
@@ -308,5 +313,8 @@ class Log:
 
     async def read(self, after: int, limit: int, key: Filter) -> tuple[list[Entry], int]:
         """The next notifications up to `end`, and the highest number that retention had deleted by then."""
-        found, deleted = await asyncio.to_thread(log.read, self._store, after, self.end, limit, key)
+        # A client's slow search for its notifications holds up no endpoint.
+        is_delivery = key is not None and key[0] == "endpoint"
+        run = partial(self.stalls.run, "reading an endpoint's backlog") if is_delivery else asyncio.to_thread
+        found, deleted = await run(log.read, self._store, after, self.end, limit, key)
         return [Entry(each) for each in found], deleted
