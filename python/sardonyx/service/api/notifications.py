@@ -85,8 +85,9 @@ def router(service: Service) -> APIRouter:
     ) -> Response:
         """Server-sent events, one for each notification; their ids are the numbers.
 
-        After an interruption browsers reconnect automatically, and miss nothing. If notifications were deleted
-        meanwhile, there is an event `gap`.
+        After an interruption browsers reconnect with `Last-Event-ID`, and miss nothing. If notifications were deleted
+        meanwhile, there is an event `gap`. Since browsers give up on any status but 200, a reconnection gets an event
+        `unavailable` in place of 429 and 503. After an error of a proxy, connect again with `after`.
         """
         if last_event_id is not None and last_event_id.isdecimal() and len(last_event_id) < 19:
             after = int(last_event_id)

@@ -199,10 +199,12 @@ class Queries:
         return found[1:]
 
     def sources(self) -> list[SourceState]:
-        """All feeds and folders that were read; they are the operator's."""
+        """The feeds, folders and topics that the service follows; they are the operator's."""
         if self.scope.tenant is not None:
             return []
         asked = sa.select(*(tables.source.c[name] for name in SourceState.__dataclass_fields__))
+        # A source that was taken out of the settings is no longer due.
+        asked = asked.where(tables.source.c.due_at.is_not(None) | tables.source.c.checked_at.is_(None))
         with self.store.reading() as connection:
             return [SourceState(*row) for row in connection.execute(asked.order_by(tables.source.c.source_id))]
 
