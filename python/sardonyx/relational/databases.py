@@ -17,7 +17,7 @@ import pyarrow as pa
 from sardonyx.relational.steps import translated
 from sardonyx.relational.tables import MATCHING, TABLES, TEMPORARY_TABLES, Table
 from sardonyx.store import Store
-from sardonyx.store.db import bulk, engines
+from sardonyx.store.db import bulk, engines, wal
 from sardonyx.store.db.catalog import Catalog, Component
 from sardonyx.store.db.namespace import Lock, Namespace
 
@@ -197,8 +197,16 @@ class SqliteConnection(_StoredConnection):
     end_of_keyed = " WITHOUT ROWID"
     insert = "INSERT OR IGNORE INTO"
 
-    def __init__(self, raw: Any) -> None:
-        super().__init__(raw, Catalog("sqlite", self.execute, Namespace()))
+    def __init__(self, store: Store) -> None:
+        super().__init__(engines.private_connection(store.engine), Catalog("sqlite", self.execute, Namespace()))
+        self._engine = store.engine
+
+    @contextmanager
+    def transaction(self, writes: bool = False, patience: float = 3600) -> Iterator[None]:
+        with super().transaction(writes, patience):
+            yield
+        if writes:
+            wal.limit(self._engine)
 
     def execute(self, statement: str) -> list[tuple[Any, ...]]:
         return self._raw.execute(statement).fetchall()  # type: ignore[no-any-return]
@@ -232,7 +240,7 @@ class SqliteConnection(_StoredConnection):
             self.execute("PRAGMA busy_timeout = 3600000")
 
     def tidy(self) -> None:
-        self.execute("PRAGMA wal_checkpoint(PASSIVE)")
+        wal.checkpoint(self._engine)
 
     def plan(self, select: str) -> str:
         depth = {0: -1}
@@ -300,7 +308,6 @@ class PostgresqlConnection(_StoredConnection):
 
 def connected(store: Store) -> Connection:
     """A connection of its own to the database of a store."""
-    raw = engines.private_connection(store.engine)
-    return (
-        SqliteConnection(raw) if store.engine.dialect.name == "sqlite" else PostgresqlConnection(raw, store.namespace)
-    )
+    if store.engine.dialect.name == "sqlite":
+        return SqliteConnection(store)
+    return PostgresqlConnection(engines.private_connection(store.engine), store.namespace)
