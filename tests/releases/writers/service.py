@@ -57,14 +57,22 @@ def wait_until(is_true):
 
 
 @contextmanager
-def receiving():
-    """The URL of a webhook receiver that checks signatures, and the notifications that it got."""
+def receiving(now=None):
+    """The URL of a webhook receiver that checks signatures, and the notifications that it got.
+
+    `now` is the time of a service whose clock stands still.
+    """
     received = []
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            received.extend(Webhook(SECRET).verify(body, dict(self.headers))["data"])
+            if now is None:
+                Webhook(SECRET).verify(body, dict(self.headers))
+            else:
+                signature = Webhook(SECRET).sign(self.headers["webhook-id"], now, body.decode())
+                assert self.headers["webhook-signature"] == signature
+            received.extend(json.loads(body)["data"])
             self.send_response(204)
             self.end_headers()
 
