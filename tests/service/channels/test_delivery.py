@@ -262,7 +262,7 @@ def test_a_tenants_mail_starts_with_a_confirmation_and_ends_with_one_click(reque
         mail, leave = mailbox.mails[1], mailbox.link("unsubscribe")
         assert mail.text.endswith(f"Subscription: storms\n\nUnsubscribe: {leave}")
         assert f"\r\nList-Unsubscribe: <{leave}>\r\n".encode() in mail.raw
-        assert mail["List-Unsubscribe-Post"] == "List-Unsubscribe=One-Click"
+        assert "List-Unsubscribe-Post" not in mail  # the link is not HTTPS
 
         async with tenant_of(service := make(tmp_path, **settings)) as tenant:
             assert (await tenant.visit("GET", leave), await tenant.state()) == (200, "confirmed")

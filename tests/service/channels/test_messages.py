@@ -53,7 +53,8 @@ def test_every_notification_is_in_a_message_that_fits(parts, layout):
 
 def test_a_long_text_is_shortened_and_its_link_stays():
     item = Item("Storm", "word " * 1000, "https://example.org/storm", "storms")
-    assert compose([item], Layout(60, 0))[:2] == ("", "Storm\n\nword word word word wo…\n\nhttps://example.org/storm")
+    body = "Storm\n\nword word word word wo…\n\nhttps://example.org/storm\n\n(shortened)"
+    assert compose([item], Layout(73, 0))[:2] == ("", body)
 
 
 def test_a_document_that_two_subscriptions_match_is_shown_once():

@@ -3,26 +3,30 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
-import smtplib
-import socket
 import threading
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any
 from urllib.parse import quote, unquote
+from uuid import uuid4
 
 from sardonyx.errors import MissingExtraError, SettingsError
-from sardonyx.service.channels.failures import Report, capturing
+from sardonyx.service.channels import wire
+from sardonyx.service.channels.failures import capturing
 from sardonyx.service.channels.messages import Layout
+from sardonyx.service.channels.outcomes import Fault, Outcome, failure_of, seconds_until_reset
+from sardonyx.service.channels.pacing import Holds, Throttle
+from sardonyx.service.channels.rendering import Rendering
 from sardonyx.service.channels.settings import ChannelSettings
 from sardonyx.service.channels.text import one_line
 from sardonyx.service.delivery.headers import redact
 
-__all__ = ["Channel", "Outcome", "is_mail_address"]
+__all__ = ["Channel", "Shipment", "is_mail_address"]
 
 _PLACEHOLDER = "{recipient}"
 _PLACED = re.compile(r"\w+://[^/?]+(/[^?]*\{recipient\}.*|[^?]*\?(.*&)?to=[^&]*\{recipient\}.*)")
@@ -32,11 +36,13 @@ _ADDRESS = re.compile(
 )
 _NAME = re.compile(r"[+#@-]?\w[\w.-]{0,99}", re.ASCII)
 _SAMPLES = ("recipient", "+12025550123", "recipient@example.org")
-_MAIL_BYTES = 200_000
-_NTFY_BYTES = 4000
-"""By default ntfy turns a message of more than 4 KiB into an attachment."""
 _URGENT = 2
 """Threads for tests and confirmations, which a user waits for, and which must not queue behind notifications."""
+_LONGEST_INTERVAL = 10.0
+"""Seconds that a message waits for a rate limit to reset. After that, the service's `Retry-After` takes over."""
+_LOG_SECONDS = 600.0
+
+_log = logging.getLogger("sardonyx")
 
 
 def is_mail_address(text: str) -> bool:
@@ -48,19 +54,20 @@ def is_mail_address(text: str) -> bool:
     return len(text) <= 254 and _ADDRESS.fullmatch(text) is not None
 
 
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """What came of sending a message; it holds no secret."""
+@dataclass(slots=True)
+class Shipment:
+    """What the attempts to send one message share, so that no target gets the message twice."""
 
-    status: int | None
-    """The SMTP or HTTP status; None without a response."""
-    text: str = ""
-    refuses_data: bool = False
-    """Whether a mail server refuses this message for good, and not its recipient."""
-    is_unsent: bool = False
-    """Whether it is certain that the message never left."""
-    seconds: float = 0
-    """How long it took, without the wait for a thread."""
+    message_id: str = field(default_factory=lambda: uuid4().hex)
+    """The part of a mail's Message-ID before the `@`."""
+    reached: set[Any] = field(default_factory=set)
+    """Apprise's record of the URL's targets that have the message."""
+    memo: dict[Any, Any] = field(default_factory=dict)
+    """What Apprise remembers of these targets."""
+    overdue: asyncio.Future[Outcome] | None = None
+    """The attempt that was still running at its timeout."""
+    failed_at: float | None = None
+    """The monotonic time of the last failure."""
 
 
 class Channel:
@@ -83,6 +90,11 @@ class Channel:
             image_path_mask="", interpret_emojis=False,
         )  # fmt: skip
         self._slots, self._urgent_slots = asyncio.Semaphore(settings.concurrency), asyncio.Semaphore(_URGENT)
+        self._throttle = Throttle()
+        self.holds = Holds()
+        self._accepted_at = self._logged_at = float("-inf")
+        """Monotonic times: the start of the last accepted attempt, and the last warning in the log."""
+        wire.install()
         try:
             self._url = settings.expanded_url()
             self._secrets = _secrets(self._url)
@@ -90,21 +102,27 @@ class Channel:
             if self.is_smtp and not re.search(r"://[^/?]*/[^?]|[?&]to=|\{recipient\}", self._url):
                 self._url += f"{'&' if '?' in self._url else '?'}to={_PLACEHOLDER}"
             self.takes_recipient = _PLACEHOLDER in self._url
-            self._check_url()
+            plugin = self._sample_plugin()
         except SettingsError as error:
             raise SettingsError(f"channels.{name}.url: {error}") from None
+        self._interval: float = plugin.request_rate_per_sec  # despite its name, in seconds
+        self._warn_of_ignored_settings(plugin)
 
-    def _check_url(self) -> None:
+    def _warn_of_ignored_settings(self, plugin: Any) -> None:
+        if (size := self._rendering(plugin).size) < (self.settings.message_bytes or 0):
+            _log.warning("channels.%s.message_bytes is lowered to %d: the service cuts off the rest", self.name, size)
+        for option in re.findall(r"[?&](overflow|retry|wait|emojis|optional)=", self._url):
+            _log.warning("channels.%s.url: %s= is ignored, since Sardonyx fits and retries messages", self.name, option)
+
+    def _sample_plugin(self) -> Any:
         if self.takes_recipient and (self._url.count(_PLACEHOLDER) > 1 or not _PLACED.fullmatch(self._url)):
             raise SettingsError("{recipient} may appear only once, in the path or after to=")
         errors = []
         for sample in _SAMPLES if self.takes_recipient else (None,):
             try:
-                self._plugin(sample)
+                return self._plugin(sample)
             except SettingsError as error:
                 errors.append(error)
-            else:
-                return
         raise errors[0]
 
     def allows(self, tenant: str | None) -> bool:
@@ -164,82 +182,122 @@ class Channel:
                 raise SettingsError("with a recipient, the URL must have exactly one target")
             if self.is_smtp:
                 plugin.targets = [(False, recipient)]
+        # The plugin has these attributes of its own only if the URL sets `cto` or `rto`.
+        for timeout in {"socket_connect_timeout", "socket_read_timeout"} - vars(plugin).keys():
+            setattr(plugin, timeout, self.settings.timeout_seconds)
         return plugin
 
     def layout(self, recipient: str | None) -> Layout:
         """What a message to a recipient can hold. Raises `SettingsError` as `check` does."""
-        from apprise.conversion import convert_between
+        return self._rendering(self._checked_plugin(recipient)).layout()
 
-        plugin = self._checked_plugin(recipient)
-        size = _NTFY_BYTES if plugin.service_name == "ntfy" else _MAIL_BYTES if self.is_smtp else plugin.body_maxlen
-        is_markdown = plugin.resolve_format("text") == "markdown"
-        return Layout(
-            self.settings.message_bytes or size,
-            4 * plugin.title_maxlen if self.is_smtp else max(plugin.title_maxlen, 0),
-            is_plain=self.is_smtp,
-            escape=partial(convert_between, "text", "markdown") if is_markdown else str,
-        )
+    def _rendering(self, plugin: Any) -> Rendering:
+        return Rendering(plugin, self.settings.message_bytes, is_smtp=self.is_smtp)
 
     async def send(
-        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool = False
-    ) -> Outcome:
+        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool = False,
+        shipment: Shipment | None = None,
+    ) -> Outcome:  # fmt: skip
         """Send plain text when a thread is free; `headers` are for SMTP. Every failure is in the outcome.
 
-        Cancelling returns at once. The thread then keeps its slot until it ends, but never delays the process's exit.
+        The outcome holds no secret. Pass the same `shipment` when a message is sent again. Cancelling returns at once.
+        The thread then keeps its slot until it ends, but never delays the process's exit.
         """
+        shipment = shipment or Shipment()
+        running, shipment.overdue = shipment.overdue, None
+        if running is None or (running.done() and not running.result().is_accepted):
+            running = await self._start(recipient, title, body, headers, shipment, is_urgent=is_urgent)
+        seconds = self.settings.timeout_seconds
+        if (await asyncio.wait([running], timeout=seconds))[0]:
+            outcome = running.result()
+        else:
+            shipment.overdue = running
+            outcome = Outcome(None, f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
+        return outcome if outcome.is_accepted else self._attributed(outcome, shipment)
+
+    def _attributed(self, outcome: Outcome, shipment: Shipment) -> Outcome:
+        """Blame the recipient for an unclear failure only if the channel served another between two attempts."""
+        serves_others = shipment.failed_at is not None and self._accepted_at > shipment.failed_at
+        shipment.failed_at = now = time.monotonic()
+        if outcome.fault is Fault.RECIPIENT or (outcome.fault is Fault.NOT_FOUND and serves_others):
+            return replace(outcome, fault=Fault.RECIPIENT)
+        if not serves_others and now - self._logged_at >= _LOG_SECONDS:
+            self._logged_at = now
+            reason = f"{outcome.status or ''} {outcome.text}".strip()
+            _log.warning("the channel %s could not send a message: %s", self.name, reason)
+        return replace(outcome, is_channel_fault=self.takes_recipient and not serves_others)
+
+    async def _start(
+        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment,
+        *, is_urgent: bool,
+    ) -> asyncio.Future[Outcome]:  # fmt: skip
+        """Wait for the throttle and a free slot, and start an attempt in a thread."""
         loop, slots = asyncio.get_running_loop(), self._urgent_slots if is_urgent else self._slots
         done: asyncio.Future[Outcome] = loop.create_future()
 
         def finish(outcome: Outcome) -> None:
             slots.release()
-            if not done.done():
-                done.set_result(outcome)
+            if outcome.is_accepted:
+                self._accepted_at = max(self._accepted_at, began)
+                self._throttle.delay(recipient, outcome.wait.total_seconds() if outcome.wait else 0)
+                outcome = replace(outcome, wait=None)
+            done.set_result(replace(outcome, text=self._redacted(outcome.text), seconds=time.monotonic() - began))
 
         def run() -> None:
-            began = time.monotonic()
-            outcome = replace(self._send(recipient, title, body, headers), seconds=time.monotonic() - began)
+            outcome = self._send(recipient, title, body, headers, shipment)
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(finish, outcome)
 
+        if not is_urgent:
+            await self._throttle.wait(recipient)
+            self._throttle.delay(recipient, self._interval)
         seconds = self.settings.timeout_seconds
         try:
             async with asyncio.timeout(seconds if is_urgent else None):
                 await slots.acquire()
         except TimeoutError:
-            return Outcome(None, f"the channel was busy for {seconds:g} s", is_unsent=True)
+            done.set_result(Outcome(None, f"the channel was busy for {seconds:g} s", is_unsent=True))
+            return done
+        began = time.monotonic()
+        self._throttle.delay(recipient, self._interval)  # the wait for a slot may have used up the interval
         try:
             threading.Thread(target=run, name=f"channel {self.name}", daemon=True).start()
         except RuntimeError as error:
             finish(Outcome(None, str(error), is_unsent=True))
-        try:
-            return await asyncio.wait_for(done, seconds)
-        except TimeoutError:
-            return Outcome(None, f"no response within {seconds:g} s", seconds=seconds)
+        return done
 
-    def _send(self, recipient: str | None, title: str, body: str, headers: Mapping[str, str]) -> Outcome:
-        with capturing() as report:
+    def _send(
+        self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment
+    ) -> Outcome:
+        """One attempt, in a thread of its own. The outcome's text may hold secrets."""
+        exchange = wire.Exchange(shipment.message_id, bool(re.search(r"[?&]redirect=", self._url)))
+        with capturing() as report, wire.observing(exchange):
             try:
+                # Apprise sets these for its own retries, which bypass the targets that have the message.
+                self._apprise.plugins.base._delivery_tracker.set(shipment.reached)
+                self._apprise.plugins.base._delivery_memo.set(shipment.memo)
                 plugin = self._checked_plugin(recipient)
+                rendering = self._rendering(plugin)
+                if not rendering.fits(title, body):
+                    reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
+                    return Outcome(None, f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
                 if self.is_smtp:
                     plugin.headers.update(headers)
-                if plugin.body_max_line_count:  # Apprise would drop the further lines
-                    body = " ".join(body.split())
-                if plugin.notify(body=body, title=title, body_format="text", overflow="upstream"):
-                    return Outcome(250 if self.is_smtp else 200)
+                if plugin.notify(**rendering.arguments(title, body)):
+                    return self._success(exchange)
             except Exception as error:  # noqa: BLE001  a traceback could show the URL
                 report.error = error
-        return self._failure(report)
+        return failure_of(report, exchange.response, self._url, takes_recipient=self.takes_recipient)
 
-    def _failure(self, report: Report) -> Outcome:
-        if (reply := report.smtp_reply()) is not None:
-            code, text = reply
-            refuses_data = isinstance(report.error, smtplib.SMTPDataError) and code >= 500
-            is_unsent = isinstance(report.error, smtplib.SMTPConnectError | smtplib.SMTPAuthenticationError)
-            return Outcome(code, self._redacted(text), refuses_data, is_unsent)
-        if not self.is_smtp and (status := report.http_status()) is not None:
-            return Outcome(status, self._redacted(report.warnings[0]))
-        is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
-        return Outcome(None, self._redacted(report.reason()), is_unsent=is_unsent)
+    def _success(self, exchange: wire.Exchange) -> Outcome:
+        refusals = "; ".join(
+            f"a copy was refused: {code} {text.decode(errors='replace')}"
+            for code, text in exchange.refused_copies.values()
+        )
+        if refusals:  # not in the outcome, which a tenant may read
+            _log.warning("the channel %s sent a mail, but %s", self.name, self._redacted(refusals))
+        wait = timedelta(seconds=min(seconds_until_reset(exchange.response), _LONGEST_INTERVAL))
+        return Outcome(250 if self.is_smtp else 200, wait=wait)
 
     def _redacted(self, text: str) -> str:
         return one_line(redact(text, self._secrets))[:500]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 import smtplib
 import ssl
 import sys
@@ -15,8 +14,6 @@ from functools import cache
 
 __all__ = ["Report", "capturing"]
 
-_STATUS = re.compile(r"\b(?:error|status|code|HTTP)[=: ]+([345]\d\d)(?:\d\d)?\b", re.IGNORECASE)
-"""How Apprise's plugins give an HTTP status; ntfy appends two digits of its own."""
 _current: ContextVar[Report | None] = ContextVar("report", default=None)
 
 
@@ -40,10 +37,6 @@ class Report:
         code, text = reply
         return (code, text.decode(errors="replace") if isinstance(text, bytes) else text) if code >= 300 else None
 
-    def http_status(self) -> int | None:
-        """The status of an HTTP error response."""
-        return next((int(found[1]) for text in self.warnings if (found := _STATUS.search(text))), None)
-
     def reason(self) -> str:
         """The innermost network error, or else Apprise's first warning."""
         chain: list[BaseException] = []
@@ -53,7 +46,7 @@ class Report:
             error = error.__cause__ or error.__context__
         for error in reversed(chain):
             if isinstance(error, TimeoutError):
-                return "the server did not respond in time"
+                return "the server did not respond in time (timeout_seconds)"
             if isinstance(error, ssl.SSLError):
                 return f"TLS: {getattr(error, 'verify_message', None) or error.reason or error}"
             if isinstance(error, OSError):

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from sardonyx.service.channels.text import inert, one_line, plain, shortened
+from sardonyx.service.channels.text import cut, inert, one_line, plain, shortened
 
 __all__ = ["TEXT_CHARACTERS", "Item", "Layout", "compose"]
 
 TEXT_CHARACTERS = 20_000
 """The most of one notification's text that any message shows."""
 _TITLE_CHARACTERS = 150
-"""Encoded as a mail subject, this stays within a header line of 998 bytes."""
+_SHORTENED = "(shortened)"
+"""The line that ends a message from which anything is left out."""
 _EXCERPTS = (TEXT_CHARACTERS, 1000, 200, 0)
 """Characters of each text in a digest, tried in turn."""
 
@@ -33,19 +34,26 @@ class Layout:
     """What a channel can show."""
 
     size: int
-    """Bytes of title and body together."""
+    """The size of title and body together; by default in bytes."""
     title_size: int
-    """Bytes of the title; 0 if it goes into the body."""
+    """The size of the title; 0 if it goes into the body."""
     is_plain: bool = False
     """Whether text is certain to be shown literally."""
-    escape: Callable[[str], str] = str
-    """What Apprise will do to the text, as far as it counts against the size."""
+    accepts: Callable[[str, str], bool] | None = None
+    """Whether a title and body are within `size` as they will be sent, if that differs from their bytes."""
+    title_length: Callable[[str], int] = field(default=lambda title: len(title.encode()))
+    """The size of a title as it will be sent."""
+
+    def fits(self, title: str, body: str) -> bool:
+        """Whether the channel shows all of a message."""
+        return self.accepts(title, body) if self.accepts else len(f"{title}\n{body}".encode()) <= self.size
 
 
 def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[str, str, int]:
     """Title and body of a message, and how many of the items, from the first on, it covers: at least one.
 
-    Texts are shortened before any item is left for the next message. `footer` is never shortened.
+    Texts are shortened before any item is left for the next message. `footer` is never shortened. If the footer
+    leaves no room for a word of the first item, the message does not fit, and the channel refuses to send it.
 
     >>> compose([Item("Storm", "Stay in."), Item("Flood", link="https://example.org/f")], Layout(100, 50))
     ('Storm (and 1 more)', 'Storm\\nStay in.\\n\\nFlood\\nhttps://example.org/f', 2)
@@ -55,11 +63,13 @@ def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[st
         for excerpt in _EXCERPTS:
             if draft.fits(message := draft.digest(items, excerpt)):
                 return *message, len(items)
-    count = 1
-    while count < len(items) and (
-        len(_merged(items[: count + 1])) == 1 or draft.fits(draft.digest(items[: count + 1], 0))
-    ):
-        count += 1
+    count, too_many = 1, len(items) + 1
+    while too_many - count > 1:
+        middle = (count + too_many) // 2
+        if len(_merged(items[:middle])) == 1 or draft.fits(draft.digest(items[:middle], 0)):
+            count = middle
+        else:
+            too_many = middle
     merged = _merged(items[:count])
     return *(draft.digest(items[:count], 0) if len(merged) > 1 else draft.single(*merged[0])), count
 
@@ -74,17 +84,17 @@ def _merged(items: Sequence[Item]) -> list[tuple[Item, list[str]]]:
     return list(found.values())
 
 
-def _cut(text: str, characters: int) -> str:
-    return text if len(text) <= characters else f"{text[: characters - 1].rstrip()}…"
-
-
 def _join(separator: str, *parts: str) -> str:
     return separator.join(part for part in parts if part)
 
 
 def _source(subscription_ids: Sequence[str]) -> str:
     names = ", ".join(dict.fromkeys(filter(None, subscription_ids)))
-    return names and f"Subscription: {_cut(one_line(names), _TITLE_CHARACTERS)}"
+    return names and f"Subscription: {cut(one_line(names), _TITLE_CHARACTERS)}"
+
+
+def _is_cut(item: Item, excerpt: int) -> bool:
+    return len(one_line(item.title)) > _TITLE_CHARACTERS or len(plain(item.text)) > excerpt
 
 
 class _Draft:
@@ -94,25 +104,26 @@ class _Draft:
         self._safe: Callable[[str], str] = str if layout.is_plain else inert
 
     def fits(self, message: tuple[str, str]) -> bool:
-        return len(self._layout.escape("\n".join(message)).encode()) <= self._layout.size
+        return self._layout.fits(*message)
 
     def digest(self, items: Sequence[Item], excerpt: int) -> tuple[str, str]:
         merged = _merged(items)
         blocks = (
             _join(
                 "\n",
-                _cut(one_line(item.title), _TITLE_CHARACTERS),
-                _cut(plain(item.text), excerpt) if excerpt else "",
+                cut(one_line(item.title), _TITLE_CHARACTERS),
+                cut(plain(item.text), excerpt) if excerpt else "",
                 item.link,
                 _source(names) if excerpt else "",
             )
             for item, names in merged
         )
         title = self._title(merged[0][0].title, f" (and {len(merged) - 1} more)") if self._layout.title_size else ""
-        return title, _join("\n\n", self._safe("\n\n".join(blocks)), self._footer)
+        note = _SHORTENED if any(_is_cut(item, excerpt) for item, _ in merged) else ""
+        return title, _join("\n\n", self._safe("\n\n".join(blocks)), note, self._footer)
 
     def single(self, item: Item, subscription_ids: Sequence[str]) -> tuple[str, str]:
-        heading = _cut(one_line(item.title), _TITLE_CHARACTERS)
+        heading = cut(one_line(item.title), _TITLE_CHARACTERS)
         title = self._title(heading) if self._layout.title_size else ""
         if title == self._safe(heading):
             heading = ""
@@ -120,15 +131,20 @@ class _Draft:
         def message(*parts: str) -> tuple[str, str]:
             return title, _join("\n\n", self._safe(_join("\n\n", *parts)), self._footer) or title
 
-        # By importance: title, link, text, subscription.
-        heading = shortened(heading, lambda start: self.fits(message(start)))
-        link = item.link if self.fits(message(heading, item.link)) else ""
-        text = _cut(plain(item.text), TEXT_CHARACTERS)
-        if self.fits(whole := message(heading, text, link, _source(subscription_ids))):
+        text = cut(plain(item.text), TEXT_CHARACTERS)
+        note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
+        for source in (_source(subscription_ids), ""):
+            if self.fits(whole := message(heading, text, item.link, source, note)):
+                return whole
+        # By importance: title, link, text.
+        start = shortened(heading, lambda start: self.fits(message(start, _SHORTENED)))
+        if not (title or start):
             return whole
-        return message(heading, shortened(text, lambda start: self.fits(message(heading, start, link))), link)
+        link = item.link if self.fits(message(start, item.link, _SHORTENED)) else ""
+        text = shortened(text, lambda text: self.fits(message(start, text, link, _SHORTENED)))
+        return message(start, text, link, _SHORTENED)
 
     def _title(self, text: str, suffix: str = "") -> str:
         room = min(self._layout.title_size, self._layout.size // 2) - len(suffix)
-        text = _cut(one_line(text), _TITLE_CHARACTERS)
-        return self._safe(shortened(text, lambda start: len(self._safe(start).encode()) <= room)) + suffix
+        text = cut(one_line(text), _TITLE_CHARACTERS)
+        return self._safe(shortened(text, lambda start: self._layout.title_length(self._safe(start)) <= room)) + suffix

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.channels.channel import Channel
+from sardonyx.service.channels.channel import Channel, Shipment
 from sardonyx.service.channels.messages import Item, Layout, compose
+from sardonyx.service.channels.outcomes import Fault, Outcome
+from sardonyx.service.channels.text import inert
 from sardonyx.service.channels.topics import TopicChannel
 from sardonyx.service.clock import Clock
 from sardonyx.service.delivery.log import Entry
@@ -26,6 +30,27 @@ _TEST = Item("Test from Sardonyx", "Notifications will arrive here.")
 _GAP = Item("Notifications were lost", "Some notifications were deleted as too old before they could be delivered.")
 _REFUSALS = {"unsubscribed": "the recipient has unsubscribed"}
 _ANY_LAYOUT = Layout(1000, 100)
+_SHIPMENTS = 200
+"""Failed messages of one endpoint whose attempts are remembered."""
+
+
+@dataclass(frozen=True, slots=True)
+class _ChannelAnswer(Answer):
+    """An answer whose meaning the channel has decided, since a status alone does not tell it."""
+
+    fault: Fault = Fault.UNKNOWN
+    protocol: str = "HTTP"
+
+    @property
+    def refuses_content(self) -> bool:
+        return self.fault is Fault.CONTENT
+
+    @property
+    def is_gone(self) -> bool:
+        return self.fault is Fault.RECIPIENT
+
+    def __str__(self) -> str:
+        return self.text if self.status is None else f"{self.protocol} {self.status} {self.text[:200]}".rstrip()
 
 
 def may_receive(endpoint: Any) -> bool:
@@ -89,6 +114,7 @@ class ChannelSender:
         self._clock = clock
         self._endpoint = endpoint
         self._tenant = tenant_of(endpoint.endpoint_id)
+        self._shipments: dict[str, Shipment] = {}
 
     @property
     def _unsubscribe_url(self) -> str | None:
@@ -101,19 +127,28 @@ class ChannelSender:
             title, body, count = await asyncio.to_thread(
                 lambda: self._compose([self._channels.item_of(entry) for entry in entries])
             )
-        return Message("", body.encode(), entries[0].number, entries[count - 1].number, title)
+        name = self._message_id(*(f"{each.number} {each.notification.notification_id}" for each in entries[:count]))
+        return Message(name, body.encode(), entries[0].number, entries[count - 1].number, title)
 
     async def saying(self, kind: str, place: int = 0) -> Message:
         """A `test`, or a `gap` up to some place in the log."""
         title, body, _ = await asyncio.to_thread(self._compose, [_GAP if kind == "gap" else _TEST])
-        return Message("", body.encode(), place, place, title)
+        name = self._message_id(kind, str(place)) if kind == "gap" else ""
+        return Message(name, body.encode(), place, place, title)
+
+    def _message_id(self, *contents: str) -> str:
+        """The same for a retry, also after a restart. A replay gets another, since mailboxes hide a known id."""
+        parts = (self._endpoint.endpoint_id, self._endpoint.changed_at.isoformat(), *contents)
+        return hashlib.blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
+
+    def _layout(self) -> Layout:
+        try:
+            return self._channels.get(self._endpoint.channel, self._tenant).layout(self._endpoint.recipient)
+        except SettingsError:
+            return _ANY_LAYOUT  # the settings have changed; sending will say so
 
     def _compose(self, items: Sequence[Item]) -> tuple[str, str, int]:
-        try:
-            layout = self._channels.get(self._endpoint.channel, self._tenant).layout(self._endpoint.recipient)
-        except SettingsError:
-            layout = _ANY_LAYOUT  # the settings have changed; sending will say so
-        return compose(items, layout, f"Unsubscribe: {url}" if (url := self._unsubscribe_url) else "")
+        return compose(items, self._layout(), f"Unsubscribe: {url}" if (url := self._unsubscribe_url) else "")
 
     async def post(self, message: Message) -> Answer:
         """Send a message, unless the recipient has not agreed. Whatever goes wrong is in the answer."""
@@ -121,27 +156,56 @@ class ChannelSender:
             reason = _REFUSALS.get(self._endpoint.confirmation, "the recipient has not confirmed yet")
             return Answer(None, reason, self._clock.now(), timedelta())
         headers = {}
-        if url := self._unsubscribe_url:  # RFC 8058
-            headers = {"List-Unsubscribe": f"<{url}>", "List-Unsubscribe-Post": "List-Unsubscribe=One-Click"}
-        return (await self._send(message.title, message.body.decode(), headers, is_urgent=message.last == 0))[0]
+        if url := self._unsubscribe_url:
+            headers["List-Unsubscribe"] = f"<{url}>"
+            if url.lower().startswith("https://"):  # RFC 8058 requires it
+                headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
+        name = message.message_id
+        shipment = self._shipments.pop(name, None) or (Shipment(name) if name else Shipment())
+        answer, _ = await self._send(message.title, message.body.decode(), headers, shipment, is_urgent=not name)
+        if not answer.is_taken:
+            self._shipments[name] = shipment
+            if len(self._shipments) > _SHIPMENTS:
+                del self._shipments[next(iter(self._shipments))]
+        return answer
 
     async def ask(self, token: str, days: int) -> tuple[Answer, bool]:
         """Send a confirmation request, without any text of the tenant; also returns whether it certainly never left."""
-        who = "Somebody" if self._tenant is None else f"The account {self._tenant}"
-        body = (
-            f"{who} wants to send you notifications. To receive them, open this link within {days} days:\n\n"
-            f"{self._channels.base_url}/confirm/{token}\n\nIf you do not want them, ignore this message."
-        )
-        return await self._send("Confirm your notifications", body, {}, is_urgent=True)
+        title, body = await asyncio.to_thread(self._request, f"{self._channels.base_url}/confirm/{token}", days)
+        return await self._send(title, body, {}, Shipment(), is_urgent=True)
 
-    async def _send(self, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool) -> tuple[Answer, bool]:
-        started = self._clock.now()
+    def _request(self, link: str, days: int) -> tuple[str, str]:
+        """The longest wording of a confirmation request that fits."""
+        who = "Somebody" if self._tenant is None else f"The account {inert(self._tenant)}"
+        whole = (
+            f"{who} wants to send you notifications. To receive them, open this link within {days} days:\n\n"
+            f"{link}\n\nIf you do not want them, ignore this message."
+        )
+        wordings = [
+            ("Confirm your notifications", whole),
+            ("", f"{who} wants to notify you. To agree, open {link}"),
+            ("", f"Confirm notifications: {link}"),
+        ]
+        layout = self._layout()
+        return next((each for each in wordings if layout.fits(*each)), wordings[-1])
+
+    async def _send(
+        self, title: str, body: str, headers: Mapping[str, str], shipment: Shipment, *, is_urgent: bool
+    ) -> tuple[Answer, bool]:
+        started, recipient = self._clock.now(), self._endpoint.recipient
         try:
             channel = self._channels.get(self._endpoint.channel, self._tenant)
         except SettingsError as error:
-            return Answer(None, str(error), started, timedelta()), True
-        headers = {"Auto-Submitted": "auto-generated", **headers}  # RFC 3834: no out-of-office replies
-        outcome = await channel.send(self._endpoint.recipient, title, body, headers, is_urgent=is_urgent)
-        duration = timedelta(seconds=outcome.seconds)
-        answer = Answer(outcome.status, outcome.text, started, duration, None, channel.is_smtp, outcome.refuses_data)
+            return Answer(None, str(error), started, timedelta(), is_channel_fault=True), True
+        if wait := channel.holds.remaining(recipient, started):
+            reason = f"not sent, since the service asked to wait until {started + wait:%Y-%m-%d %H:%M:%S} UTC"
+            outcome = Outcome(None, reason, is_unsent=True, wait=wait, is_channel_fault=True)
+        else:
+            headers = {"Auto-Submitted": "auto-generated", **headers}  # RFC 3834: no out-of-office replies
+            outcome = await channel.send(recipient, title, body, headers, is_urgent=is_urgent, shipment=shipment)
+            channel.holds.note(recipient, self._clock.now(), outcome.wait)
+        answer = _ChannelAnswer(
+            outcome.status, outcome.text, started, timedelta(seconds=outcome.seconds), outcome.wait,
+            outcome.is_channel_fault, outcome.fault, "SMTP" if channel.is_smtp else "HTTP",
+        )  # fmt: skip
         return answer, outcome.is_unsent

@@ -6,10 +6,11 @@ import re
 from collections.abc import Callable
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-__all__ = ["inert", "one_line", "plain", "readable", "shortened"]
+__all__ = ["cut", "inert", "one_line", "plain", "readable", "shortened"]
 
 _CONTROL = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-_URL = re.compile(r"(https?://[^\s<>\"]+)")
+_URL = re.compile(r"(https?://[^\s<>\"]+)", re.IGNORECASE)
+_IPV6_HOST = re.compile(r"\w+://\[[0-9a-fA-F:.]+\](?=[:/]|$)")
 _EDGE_UNDERSCORE = r"(?<![^\W_])_|_(?![^\W_])"
 _ACTIVE_IN_URL = re.compile(rf"[@*`|\\\[\]]|~(?=~)|{_EDGE_UNDERSCORE}")
 _ACTIVE = re.compile(rf"[*`~|\\]|{_EDGE_UNDERSCORE}|<(?=\S)|^ *[>#]", re.MULTILINE)
@@ -41,11 +42,31 @@ def inert(text: str) -> str:
     '∗Run∗ ‹!channel> @\\u200ball snake_case https://example.org/%40a'
     """
     parts = _URL.split(text)
-    parts[1::2] = [_ACTIVE_IN_URL.sub(lambda found: f"%{ord(found[0]):02X}", url) for url in parts[1::2]]
+    parts[1::2] = map(_inert_url, parts[1::2])
     # The extra character stands for a URL that follows, as in <https://...|label>.
     parts[::2] = [_ACTIVE.sub(lambda found: found[0].translate(_LOOKALIKES), f"{each}.")[:-1] for each in parts[::2]]
     parts[::2] = [_JOINED.sub("\\g<0>\u200b", f"{each}.")[:-1] for each in parts[::2]]
     return "".join(parts)
+
+
+def _inert_url(url: str) -> str:
+    start = host.end() if (host := _IPV6_HOST.match(url)) else 0
+    return url[:start] + _ACTIVE_IN_URL.sub(lambda found: f"%{ord(found[0]):02X}", url[start:])
+
+
+def cut(text: str, characters: int) -> str:
+    """The text, or a start with an ellipsis, of about some characters. A link in the text is not cut in two.
+
+    >>> cut("See https://example.org/storms now", 20)
+    'See…'
+    """
+    if len(text) <= characters:
+        return text
+    end = characters - 1
+    end = next((url.start() for url in _URL.finditer(text, 0, end + 1) if url.end() > end), 0) or end
+    start = text[:end].rstrip()
+    # Without the space, the ellipsis would become part of a link.
+    return f"{start} …" if _URL.search(start[-2000:].rpartition(" ")[2].rpartition("\n")[2]) else f"{start}…"
 
 
 def shortened(text: str, fits: Callable[[str], bool]) -> str:
@@ -59,8 +80,8 @@ def shortened(text: str, fits: Callable[[str], bool]) -> str:
     low, high = 0, len(text)
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (middle, high) if fits(f"{text[:middle].rstrip()}…") else (low, middle)
-    return f"{text[:low].rstrip()}…" if low else ""
+        low, high = (middle, high) if fits(cut(text, middle)) else (low, middle)
+    return cut(text, low) if low > 1 else ""
 
 
 def readable(xml: str) -> str:

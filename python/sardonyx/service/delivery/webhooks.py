@@ -26,14 +26,14 @@ from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Entry
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Answer", "Message", "Sender", "new_secret"]
+__all__ = ["REFUSES_CONTENT", "Answer", "Message", "Sender", "new_secret", "retry_after"]
 
 _ANSWER_BYTES = 2048
 _ANSWER_SECONDS = 15.0
 _SLOW = timedelta(seconds=2)
 _TEXT_SECONDS = 1.0
 """The status says all; what follows is only shown to people."""
-_REFUSES_CONTENT = {400, 413, 415, 422}
+REFUSES_CONTENT = {400, 413, 415, 422}
 """What says that something is wrong with this message, and not with the endpoint."""
 
 
@@ -93,10 +93,8 @@ class Answer:
     """How long it took."""
     wait: timedelta | None = None
     """How long the endpoint wants to be left alone."""
-    is_smtp: bool = False
-    """Whether a mail server answered."""
-    refuses_data: bool = False
-    """Whether that server refuses this message for good."""
+    is_channel_fault: bool = False
+    """Whether the operator's channel may be at fault, so that pausing the endpoint would not help."""
 
     @property
     def is_taken(self) -> bool:
@@ -106,17 +104,16 @@ class Answer:
     @property
     def refuses_content(self) -> bool:
         """Whether the endpoint works, but not with this message."""
-        return self.refuses_data if self.is_smtp else self.status in _REFUSES_CONTENT
+        return self.status in REFUSES_CONTENT
 
     @property
     def is_gone(self) -> bool:
-        """Whether the endpoint says that it does not exist: HTTP 410, or no such mailbox (RFC 3463)."""
-        return self.text.startswith("5.1.1 ") if self.is_smtp else self.status == 410
+        """Whether the endpoint says that it does not exist."""
+        return self.status == 410
 
     def __str__(self) -> str:
         """Status and text in one line."""
-        protocol = "SMTP" if self.is_smtp else "HTTP"
-        return self.text if self.status is None else f"{protocol} {self.status} {self.text[:200]}".rstrip()
+        return self.text if self.status is None else f"HTTP {self.status} {self.text[:200]}".rstrip()
 
 
 class Sender:
@@ -179,7 +176,7 @@ class Sender:
                 start = await _start(response)
                 if 300 <= response.status < 400:
                     start = f"redirects are not followed; it leads to {response.headers.get('Location', 'nowhere')}"
-                return answer(response.status, start, _wait(response.headers.get("Retry-After"), moment))
+                return answer(response.status, start, retry_after(response.headers.get("Retry-After"), moment))
         except TimeoutError:
             return answer(None, f"no response within {self._timeout.total:g} s")
         except (aiohttp.ClientError, OSError, ValueError) as error:
@@ -200,17 +197,17 @@ async def _start(response: aiohttp.ClientResponse) -> str:
     return data.decode("utf-8", "replace").replace("\0", "\ufffd")
 
 
-def _wait(value: str | None, now: datetime) -> timedelta | None:
+def retry_after(value: str | None, now: datetime) -> timedelta | None:
     """What `Retry-After` asks for: seconds or a date, at most a day.
 
-    >>> _wait("120", datetime(2026, 5, 1))
+    >>> retry_after("120", datetime(2026, 5, 1))
     datetime.timedelta(seconds=120)
     """
     if value is None:
         return None
     try:
-        if value.strip().isdecimal():
-            wait = timedelta(seconds=int(value))
+        if value.strip().replace(".", "", 1).isdecimal():  # Discord gives fractions
+            wait = timedelta(seconds=float(value))
         else:
             wait = in_utc(parsedate_to_datetime(value)) - now  # the asctime format names no zone
     except (ValueError, OverflowError, TypeError):

@@ -88,7 +88,8 @@ class Worker:
         message = await self._sender.saying("gap", up_to)
         answer = await self._send(message)
         if not answer.is_taken:
-            if answer.status is None or not await self._takes_another(follower):
+            is_refusal = answer.status not in (None, 429) and answer.wait is None and not answer.is_gone
+            if not is_refusal or not await self._takes_another(follower):
                 await self._failed(message, answer)
                 return
             refused = (
@@ -193,7 +194,7 @@ class Worker:
         return list(found.values())
 
     async def _failed(self, message: Message, answer: Answer) -> None:
-        """Try again later; tell the owner after an hour, and pause after days."""
+        """Try again later; tell the owner after an hour, and pause after days, unless the channel is at fault."""
         progress, now = self._progress, self._clock.now()
         progress.tried_up_to = message.last
         progress.attempts += 1
@@ -204,7 +205,8 @@ class Worker:
         progress.due_at = now + wait * random.uniform(1, 1.2)  # noqa: S311  so that not all come back at once
         since = progress.failing_since or now
         lasted = now - since
-        if lasted >= _PAUSED_AFTER or answer.is_gone:
+        if answer.is_gone or (lasted >= _PAUSED_AFTER and not answer.is_channel_fault):
+            _log.warning("the endpoint %s is paused: %s", progress.endpoint_id, answer)
             await self._tell("endpoint-paused", progress.endpoint_id, since, str(answer))
             progress.paused_at, progress.paused_reason, progress.due_at = now, str(answer), None
         elif lasted >= _TOLD_AFTER:

@@ -1,0 +1,66 @@
+"""What is known of particular services beyond the attributes of their Apprise plugins."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+__all__ = ["Traits", "traits_of"]
+
+
+@dataclass(frozen=True, slots=True)
+class Traits:
+    """How a service differs from the default, which is Apprise's `body_maxlen` counted in bytes of UTF-8.
+
+    Bytes are the safe unit: no text has more characters or UTF-16 units than bytes.
+    """
+
+    size: int | None = None
+    """The default size of a message, where Apprise's is too large."""
+    cut_at: int | None = None
+    """The size beyond which text is lost although the request succeeds. No setting raises it."""
+    counts_utf16: bool = False
+    """Whether the service counts characters or UTF-16 units, and not bytes."""
+    json_size: int | None = None
+    """The most bytes of title and body as ASCII-only JSON."""
+    added: int = 0
+    """The size of the text that the plugin adds while it sends."""
+    escapes_html: bool = False
+    """Whether the plugin escapes HTML while it sends."""
+    is_verbatim: bool = False
+    """Whether to bypass the plugin's conversion of Markdown."""
+    html_line_break: str = "<br/>"
+    """What ends a line in the service's HTML."""
+
+
+_CHARACTERS = Traits(counts_utf16=True)
+_BY_NAME = {
+    # Apple's push service takes 4 KiB, with the other fields.
+    "Bark": Traits(size=3500),
+    "Discord": _CHARACTERS,
+    "Flock": Traits(added=40, escapes_html=True),
+    # The conversion would write the & of a link as an HTML entity.
+    "Google Chat": Traits(is_verbatim=True),
+    "Line": _CHARACTERS,
+    "Mattermost": _CHARACTERS,
+    "Notifico": Traits(added=40),
+    # By default the server turns more than 4 KiB into an attachment, and Apprise more than 8,000 bytes of JSON.
+    "ntfy": Traits(size=4000, json_size=7500),
+    "Pushover": _CHARACTERS,
+    "Rocket.Chat": _CHARACTERS,
+    "Ryver": Traits(escapes_html=True),
+    # Apprise sends the text as an attachment, which Slack cuts at 8,000.
+    "Slack": Traits(cut_at=7900),
+    "Streamlabs": Traits(cut_at=254),
+    "Telegram": Traits(counts_utf16=True, html_line_break="\n"),
+    "Trigv": Traits(cut_at=1000),
+    "Zulip": _CHARACTERS,
+}
+
+
+def traits_of(service_name: str) -> Traits:
+    """The traits of the service that an Apprise plugin names.
+
+    >>> traits_of("Discord").counts_utf16, traits_of("Gotify") == Traits()
+    (True, True)
+    """
+    return _BY_NAME.get(service_name, Traits())

@@ -1,0 +1,113 @@
+"""The requests and mails that a plugin sends. Apprise neither shows responses nor lets a caller set a Message-ID.
+
+So `requests.Session.send` and `smtplib.SMTP.sendmail` are wrapped, once. Outside `observing`, and in other threads,
+the wrappers only pass the call on.
+"""
+
+from __future__ import annotations
+
+import re
+import smtplib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from email.header import Header, decode_header, make_header
+from email.utils import parseaddr
+from functools import cache, wraps
+from typing import Any
+
+__all__ = ["Exchange", "install", "observing"]
+
+_current: ContextVar[Exchange | None] = ContextVar("exchange", default=None)
+
+
+@dataclass(slots=True)
+class Exchange:
+    """One attempt to send a message. Its responses may hold secrets."""
+
+    message_id: str
+    """The part of a mail's Message-ID before the `@`."""
+    allows_get_redirect: bool = False
+    """Whether a redirect that repeats the request without its body counts as success."""
+    response: Any = None
+    """The last HTTP response with an error status, or else the last response; None after a network error."""
+    refused_copies: dict[str, tuple[int, bytes]] = field(default_factory=dict)
+    """The Cc and Bcc addresses that the mail server refused, with its replies."""
+
+
+@contextmanager
+def observing(exchange: Exchange) -> Iterator[None]:
+    """Apply an exchange to what this thread sends, after `install`."""
+    token = _current.set(exchange)
+    try:
+        yield
+    finally:
+        _current.reset(token)
+
+
+@cache
+def install() -> None:
+    """Wrap both transports."""
+    _wrap_http()
+    _wrap_smtp()
+
+
+def _wrap_http() -> None:
+    import requests
+
+    send = requests.Session.send
+
+    @wraps(send)
+    def observed(session: Any, request: Any, **options: Any) -> Any:
+        exchange = _current.get()
+        if exchange is None:
+            return send(session, request, **options)
+        earlier = exchange.response
+        if earlier is None or earlier.status_code != 429:
+            exchange.response = None
+            response = send(session, request, **options)
+            exchange.response = earlier if response.ok and earlier is not None and not earlier.ok else response
+            if request.method != "GET" and not exchange.allows_get_redirect:
+                # After these statuses, `requests` fetches the new address with GET, and the message is not sent.
+                for redirect in response.history:
+                    if redirect.status_code in (301, 302):
+                        exchange.response = redirect
+                        raise requests.RequestException("redirected")
+            if response.status_code != 429:
+                return response
+        # Some plugins would sleep and try again, beyond the timeout. The endpoint's worker does the waiting.
+        raise requests.RequestException("rate limited")
+
+    requests.Session.send = observed  # type: ignore[method-assign,assignment]
+
+
+def _wrap_smtp() -> None:
+    sendmail = smtplib.SMTP.sendmail
+
+    @wraps(sendmail)
+    def observed(client: smtplib.SMTP, from_addr: str, to_addrs: Any, msg: Any, *more: Any, **options: Any) -> Any:
+        exchange = _current.get()
+        if exchange is None:
+            return sendmail(client, from_addr, to_addrs, msg, *more, **options)
+        message_id = f"<{exchange.message_id}@{from_addr.rpartition('@')[2].encode('idna').decode()}>"
+        refused = sendmail(client, from_addr, to_addrs, _with_headers(msg, message_id), *more, **options)
+        # Apprise names the recipient first. A refused copy must not make the recipient get the mail again.
+        if parseaddr(to_addrs[0])[1] in refused:
+            raise smtplib.SMTPRecipientsRefused(refused)
+        exchange.refused_copies.update(refused)
+        return {}
+
+    smtplib.SMTP.sendmail = observed  # type: ignore[method-assign,assignment]
+
+
+def _with_headers(mail: str, message_id: str) -> str:
+    """A mail with another Message-ID, and with its subject folded: Apprise writes each header as one line."""
+
+    def folded(found: re.Match[str]) -> str:
+        subject = str(make_header(decode_header(found[1])))
+        return f"Subject: {Header(subject, 'utf-8', header_name='Subject').encode()}"
+
+    head, separator, body = mail.partition("\n\n")
+    head = re.sub(r"(?m)^Message-ID: .*", lambda _: f"Message-ID: {message_id}", head)
+    return re.sub(r"(?m)^Subject: (=\?utf-8\?.*(\n .*)*)", folded, head) + separator + body
