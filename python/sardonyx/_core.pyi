@@ -544,6 +544,20 @@ class Restructuring:
     def restructure(self, payload: bytes | str, earlier: list[str]) -> bytes | None:
         """None if something cannot be read, a step fails, or a result could differ. `earlier` steps have been run."""
 
+def selected_parts(
+    index: Index,
+    payload: bytes | str,
+    parts: str,
+    namespaces: Namespaces | None,
+    filters: Sequence[tuple[Sequence[str], int]],
+    arrival_us: int | None,
+) -> list[tuple[str, list[int], list[str]]]:
+    """Group filters by the parts of a document that they select, from one parse.
+
+    `parts` is an XPath for the parts. `filters` has lists of ids, each with a `cost_limit` of its own. A group is its
+    kind (`parts`, `whole`, `undecided`, or `unknown` for ids of no filter), the positions of its parts, and its ids.
+    """
+
 def conditions(table: Any, limits: Mapping[str, int | str] | None = None, remainders: bool = False) -> Any:
     """For each subscription a filter that every document satisfies which it has something for.
 

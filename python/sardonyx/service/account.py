@@ -320,6 +320,7 @@ class Account(Queries):
             check_area=read_area,
             publish_refusal=publish_refusal,
             stream_warning=self._stream_warning,
+            has_parts=any(profile.document.part for profile in map(self.profile, self.streams) if profile),
             namespaces={name: profile.prefixes for name in self.streams if (profile := self.profile(name))},
             scope=self.scope,
             default_stream=self._default_stream,
@@ -379,7 +380,8 @@ class Account(Queries):
         if area is not None and has_lookup(draft.query, draft.language):
             raise InvalidFieldError(NO_AREA)
         stored = replace(draft, subscription_id=self.scope.stored(draft.subscription_id))
-        return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), by_log)
+        budget = self.service.tenants.budget
+        return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), budget, by_log)
 
     def backtest(
         self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True

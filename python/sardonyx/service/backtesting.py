@@ -159,6 +159,7 @@ def with_recipient(said: Explanation, recipient: DraftRecipient, document: Docum
     if recipient.has_area:
         is_here = recipient.is_in_area(document, number)
         reason = "the document is about this area, or names none" if is_here else "the document is about another area"
+        reason = reason if recipient.undecided is None else recipient.undecided.message
         said = replace(said, matched=said.matched and is_here, parts=(*said.parts, Part("area", 0, is_here, reason)))
     if not said.matched and (earlier := recipient.followed(document, number)) is not None:
         reason = f"the document updates or cancels {earlier.document.document_id!r}, which this subscription gets"

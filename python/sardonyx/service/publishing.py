@@ -16,6 +16,7 @@ from functools import partial
 from typing import Protocol
 
 from sardonyx.model import Document
+from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.clock import Clock
 from sardonyx.service.formats.batch import Batch
 from sardonyx.service.formats.recipients import Recipients
@@ -84,6 +85,7 @@ class Publisher:
         )
         self._with_lookups = service.population.with_lookups
         self._fair_lookups = FairMatcher(self._with_lookups.broker, service.tenants, self._withhold, only_filters=True)
+        self._parts = PartSelector(service.population.find, service.tenants.budget, service.population.broker)
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
@@ -208,7 +210,7 @@ class Publisher:
         try:
             with transaction(self._store, policy, version, index.broker.generation) as publishing:
                 references = References(population.streams, Lookup(publishing))
-                recipients = Recipients(references, population.areas, population.find)
+                recipients = Recipients(references, population.areas, self._parts)
                 choose = self._service.tenants.confined(recipients.select)
                 published = batch.publish(publishing, self._match, references, recipients)
                 self._suspender.write(publishing.connection)

@@ -19,6 +19,7 @@ from sardonyx.broker import Broker
 from sardonyx.model import Document
 from sardonyx.service.access.keys import Keys, read_key_file
 from sardonyx.service.account import Account
+from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.channels.items import item_of
 from sardonyx.service.channels.sender import Channels
 from sardonyx.service.clock import Clock
@@ -353,7 +354,8 @@ class Service(Account):
     def _delayed(self, match: Callable[..., object]) -> None:
         """Call `match_waiting` or `catch_up` with this service's rules."""
         delayed = cache(self.all_delayed)  # most calls need none
-        recipients = Recipients(self.references, self.population.areas, lambda name: delayed().get(name))
+        selector = PartSelector(lambda name: delayed().get(name), self.tenants.budget)
+        recipients = Recipients(self.references, self.population.areas, selector)
         version = self.population.index.version
 
         def matcher_of(

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import sqlalchemy as sa
 
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.store import notifications, tables
 from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
-from sardonyx.store.documents import is_storable
+from sardonyx.store.documents import is_storable, write_letters
 from sardonyx.store.publishing import Transaction
 
 __all__ = ["Found", "Lookup", "StatedId"]
@@ -118,6 +118,11 @@ class Lookup:
         if rows:
             with self._connection(writes=True) as connection:
                 notifications.append(connection, notifications.Backlog.read(connection), rows, ())
+
+    def add_letters(self, number: int, letters: Iterable[DeadLetter]) -> None:
+        """Write further dead letters of a stored document."""
+        with self._connection(writes=True) as connection:
+            write_letters(connection, [(number, each) for each in letters])
 
     def subscriptions_with(self, stream: str, namespaces: Mapping[str, str], limit: int) -> list[str]:
         """The subscriptions of a stream that have exactly these namespaces."""

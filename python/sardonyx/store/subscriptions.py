@@ -27,7 +27,7 @@ from sardonyx.reports import RegisterReport
 from sardonyx.store import notifications, tables
 from sardonyx.store.changes import ROWS, as_tables
 from sardonyx.store.db import bulk
-from sardonyx.store.db.database import Database, has_tenants, is_in_force
+from sardonyx.store.db.database import Database, has_former_areas, has_tenants, is_in_force
 from sardonyx.store.documents import LONGEST_NAME, is_storable
 from sardonyx.store.prefixes import prefix_of
 from sardonyx.store.reference_data import admission
@@ -84,6 +84,8 @@ class RegistrationPolicy:
     """By stream, the prefixes of subscriptions that bring none, given their language."""
     stream_warning: Callable[[str | None, bool], str | None] | None = None
     """What may be wrong with subscribing to a stream, given whether the subscription has an area."""
+    has_parts: bool = False
+    """Whether the documents of some stream have parts with areas of their own."""
     publish_refusal: Callable[[str], str | None] | None = None
     """Why a join must not `PUBLISH` to a stream, if it must not."""
     scope: Scope = EVERYTHING
@@ -119,6 +121,7 @@ class Registration:
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
+        self._join_with_area: str | None = None
         """The first subscription of each stream, with and without an area."""
 
     def run(
@@ -156,6 +159,11 @@ class Registration:
         for key, first in self._streams.items():
             if self._policy.stream_warning and (warning := self._policy.stream_warning(*key)):
                 self._warnings.append(warning if total == 1 else f"{warning} (the first such row: {first!r})")
+        if self._join_with_area is not None:
+            self._warnings.append(
+                f"the join {self._join_with_area!r} is notified if any part of the last document touches its area, "
+                "also a part that its patterns do not match"
+            )
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
@@ -310,6 +318,9 @@ class Registration:
 
     def _note_streams(self, table: pa.Table) -> None:
         has_area = pc.or_(pc.is_valid(table["area"]), self._options["area"] is not None)
+        if self._policy.has_parts and self._join_with_area is None:
+            joins = table["subscription_id"].filter(pc.and_(has_area, pc.equal(table["language"], "xscl")))
+            self._join_with_area = self._policy.scope.shown(joins[0].as_py()) if len(joins) else None
         for is_limited in (False, True):
             rows = table.select(["stream", "subscription_id"]).filter(pc.equal(has_area, is_limited))
             streams = rows["stream"].unique()[: _CHECKED_STREAMS - len(self._streams)]
@@ -472,6 +483,7 @@ def _keep_delayed(connection: sa.Connection, version: int, changing: sa.ColumnEl
     """Keep subscriptions that are about to change for the documents that wait for them."""
     known = tables.subscription.c
     columns = [*FIELDS, "delay_seconds", "version", "endpoint"]
+    columns += ["area", "size_bytes"] if has_former_areas(connection) else []
     rows = sa.select(*(known[name] for name in columns), sa.literal(version, sa.BigInteger)).where(
         known.delay_seconds.is_not(None), is_in_force(connection), changing
     )

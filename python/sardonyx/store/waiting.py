@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from types import SimpleNamespace
@@ -18,19 +18,19 @@ import pyarrow as pa
 import sqlalchemy as sa
 
 from sardonyx.broker import Broker
-from sardonyx.model import DeadLetter, Document, Notification
+from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
 from sardonyx.store.contents import as_notifications, share_results
-from sardonyx.store.db.database import Database, has_extras, is_in_force, may_drain, version_of
+from sardonyx.store.db.database import Database, has_extras, has_former_areas, is_in_force, may_drain, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release
 from sardonyx.subscriptions.tabular import SCHEMA
 
-__all__ = ["catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
+__all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
 
 _DOCUMENTS = 1000
 _BYTES = 32 * 1024 * 1024
@@ -41,7 +41,7 @@ _KEPT = timedelta(days=1)
 """So long former subscriptions stay: somebody may be matching a document right now that will wait for them."""
 _NEVER = 2**62
 _TERMS = {"version": pa.int64(), "until_version": pa.int64(), "endpoint": pa.string(), "delay_seconds": pa.float64()}
-_DELAYED = pa.schema([*SCHEMA, *_TERMS.items()])
+_DELAYED = pa.schema([*SCHEMA, *_TERMS.items(), ("area", pa.string())])
 
 _waiting, _held, _document = tables.waiting_document.c, tables.held_notification.c, tables.document.c
 
@@ -54,6 +54,23 @@ class _Delayed(NamedTuple):
     until_version: int
     endpoint: str | None
     delay_seconds: float
+    area: str | None
+    """Only of a former subscription."""
+
+
+class Former(NamedTuple):
+    """A delayed subscription as it was before it was changed or removed."""
+
+    subscription: Subscription
+    area: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Delayed(Document):
+    """A document whose delayed recipients are being selected."""
+
+    former: Mapping[str, Former] = field(default_factory=dict)
+    """By id, those of its matches that were changed or removed since it came."""
 
 
 _Recipient = tuple[_Delayed, str | None]
@@ -173,9 +190,11 @@ def _subscriptions(
     """All subscriptions with a delay that were in force since a version; in the broker they have their place as id."""
     known, former = tables.subscription.c, tables.former_subscription.c
     never = sa.literal(_NEVER, sa.BigInteger)
-    current = sa.select(*(known.get(name, never) for name in _DELAYED.names))
+    names, no_area = _DELAYED.names[:-1], sa.cast(sa.null(), sa.Text)
+    current = sa.select(*(known.get(name, never) for name in names), no_area)
     current = current.where(known.delay_seconds.is_not(None), is_in_force(connection))
-    earlier = sa.select(*(former[name] for name in _DELAYED.names)).where(former.until_version > since)
+    earlier = sa.select(*(former[name] for name in names), former.area if has_former_areas(connection) else no_area)
+    earlier = earlier.where(former.until_version > since)
     asked = earlier.where(_is_immediate_now()) if only_overtaken else sa.union_all(current, earlier)
     broker, delayed = Broker(settings), list[_Delayed]()
     for table in as_tables(connection, asked, _DELAYED):
@@ -295,12 +314,17 @@ class _Round:
     def _recipients(self, document: Any, places: Sequence[str], results: Mapping[str, str]) -> dict[str, _Recipient]:
         """By id, the subscriptions to notify of a document; `places` are the broker's ids of those that match."""
         matched: dict[str, _Recipient] = {}
+        former: dict[str, Former] = {}
         for place in places:
-            if _was_in_force(subscription := self._delayed[int(place)], document):
-                matched.setdefault(subscription.subscription_id, (subscription, results.get(place)))
+            each = self._delayed[int(place)]
+            if _was_in_force(each, document) and each.subscription_id not in matched:
+                matched[each.subscription_id] = (each, results.get(place))
+                if each.until_version != _NEVER and place in self._broker:
+                    former[each.subscription_id] = Former(self._broker[place], each.area)
         if self._select is None:
             return matched
-        given = Document(document.document_id, document.payload, document.stream or None, arrival=document.received_at)
+        stream, arrival = document.stream or None, document.received_at
+        given = Delayed(document.document_id, document.payload, stream, former=former, arrival=arrival)
         chosen = self._select(given, list(matched))
         for name in set(chosen).difference(matched):
             matched.update((name, (each, None)) for each in self._by_id.get(name, ()) if _was_in_force(each, document))

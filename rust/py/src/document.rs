@@ -170,7 +170,8 @@ impl Document {
         work(py, || {
             let pairs = borrow(&pairs);
             let statics = StaticContext { namespaces: &pairs, ..StaticContext::default() };
-            let value = self.value(expression, &statics, cost_limit_or_default(cost_limit), NodeRef::ROOT)?;
+            let value =
+                Self::value(&self.tree, expression, &statics, cost_limit_or_default(cost_limit), NodeRef::ROOT)?;
             let Value::Nodes(nodes) = value else {
                 return Err(Fields::new("query_type", format!("{expression:?} is not a node-set")).into());
             };
@@ -197,7 +198,7 @@ impl Document {
             let cost_limit = cost_limit_or_default(cost_limit);
             let node = match context {
                 None => NodeRef::ROOT,
-                Some(path) => match self.value(path, &statics, cost_limit, NodeRef::ROOT)? {
+                Some(path) => match Self::value(&self.tree, path, &statics, cost_limit, NodeRef::ROOT)? {
                     Value::Nodes(nodes) if !nodes.is_empty() => nodes[0],
                     _ => {
                         let message = format!("the context {path:?} selects no node");
@@ -207,7 +208,7 @@ impl Document {
             };
             let source = self.payload.source()?;
             let mut locator = core::Locator::new(&self.tree, &source);
-            Ok(match self.value(expression, &statics, cost_limit, node)? {
+            Ok(match Self::value(&self.tree, expression, &statics, cost_limit, node)? {
                 Value::Nodes(nodes) => Outcome::Nodes(
                     nodes.into_iter().map(|node| MatchedNode::new(&self.tree, node, &mut locator)).collect(),
                 ),
@@ -225,8 +226,9 @@ impl Document {
 }
 
 impl Document {
-    fn value(
-        &self,
+    /// The value of an XPath 1.0 expression at a node of a tree.
+    pub(crate) fn value(
+        tree: &core::Document,
         expression: &str,
         statics: &StaticContext<'_>,
         cost_limit: u64,
@@ -235,8 +237,8 @@ impl Document {
         let mut symbols = Symbols::default();
         let mut parser = Parser::default();
         let parsed = parser.parse(expression, statics, &mut symbols)?;
-        let names = DocumentSymbols::new(&self.tree, &symbols);
+        let names = DocumentSymbols::new(tree, &symbols);
         let constants: Vec<_> = parsed.constants().iter().map(|constant| constant.as_ref()).collect();
-        Ok(Evaluator::new(&self.tree, &names, cost_limit).value(parsed.query(), &constants, node)?)
+        Ok(Evaluator::new(tree, &names, cost_limit).value(parsed.query(), &constants, node)?)
     }
 }

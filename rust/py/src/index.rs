@@ -2,6 +2,7 @@
 
 mod extraction;
 mod matching;
+pub(crate) mod parts;
 
 use self::extraction::FirstNode;
 use self::matching::Named;

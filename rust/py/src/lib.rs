@@ -47,6 +47,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(document::decode, module)?)?;
     module.add_function(wrap_pyfunction!(document::container_format, module)?)?;
     module.add_function(wrap_pyfunction!(index::check, module)?)?;
+    module.add_function(wrap_pyfunction!(index::parts::selected_parts, module)?)?;
     module.add_function(wrap_pyfunction!(conditions::conditions, module)?)?;
     module.add_function(wrap_pyfunction!(decompose::decompose, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;

@@ -37,12 +37,18 @@ def test_a_chain_is_followed(driver: Driver, way: str, delayed: bool) -> None:
 
 
 @pytest.mark.parametrize("is_allowed", [False, True])
-def test_a_transformation_follows_without_a_result_only_on_request(driver: Driver, is_allowed: bool) -> None:
+def test_a_transformation_follows_without_a_result_only_on_request(driver: Driver, is_allowed: bool, caplog) -> None:
     driver.restart(follow_without_result=is_allowed)
     driver.subscribe("made", MADE, language="xquery")
     driver.post(alert("a", NEAR), cancel("c", "a"))
     assert driver.log("made")[1:] == ([("c", None)] if is_allowed else [])
     assert driver.service.explain("made", 2).matched == is_allowed
+    assert ("such as 'made'; set `follow_without_result`" in caplog.text) != is_allowed
+
+
+def test_the_log_names_a_message_with_more_references_than_are_followed(driver, caplog):
+    driver.post(alert("many", kind="Update", references=" ".join(refer(str(n)) for n in range(1001))))
+    assert "'many' in 'cap': only the last 1,000 of its 1,001 references are followed" in caplog.text
 
 
 @pytest.mark.parametrize("order", ["cba", "bca", "cab", "acb"])

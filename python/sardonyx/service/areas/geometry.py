@@ -139,7 +139,7 @@ def shape_of(text: str, remarks: list[str]) -> BaseGeometry | None:
     """
     shape = _shape([float(number) for number in _NUMBER.findall(text)], remarks)
     if shape is None:
-        remarks.append(f"the area {text[:60]!r} cannot be read: it needs pairs of latitude and longitude")
+        remarks.append(f"the area {text[:60]!r} counts as everywhere: it cannot be read as latitudes and longitudes")
         return None
     return _around_the_world(_valid(shape))
 

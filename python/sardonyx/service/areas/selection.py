@@ -6,43 +6,34 @@ parts count that a query selects.
 
 from __future__ import annotations
 
+import logging
 import threading
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
 import numpy as np
 import shapely
 from shapely import STRtree
 from shapely.geometry.base import BaseGeometry
 
-from sardonyx.broker import Broker
-from sardonyx.errors import DocumentError, SardonyxError
-from sardonyx.model import FILTER_LANGUAGES, Document, Subscription
+from sardonyx.errors import DocumentError
+from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.regions import AreaBlock
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.geometry import read_many, shape_of
-from sardonyx.settings import BrokerSettings, Limits
-from sardonyx.store.scope import prefix_in
+from sardonyx.service.areas.parts import Find, PartSelector
 
 __all__ = ["Areas", "DocumentArea", "Part", "document_area", "relevant_parts", "select", "union"]
 
+_log = logging.getLogger("sardonyx")
+
 _FEW = 5000
 """So many areas are compared one by one faster than a tree of all is made."""
-_QUERIES = 100
-"""Different queries of one owner that are asked for what they select; who has another one is told."""
-_ALL_QUERIES = 5_000
-_TENANT_COST = 100_000
-"""The `cost_limit` of that question for a tenant: it is asked on the publishing thread, outside any budget."""
-
-_MEANING = ("language", "ignore_namespaces", "namespaces", "query")
-_NODES = 10_000
-"""With so many nodes there may be more, which are about other parts."""
 _REMARKS = 10
-_UNRESOLVED = "the geocode"
-"""How the remark on an unknown geocode starts."""
+_EVERYWHERE = "counts as everywhere"
+"""What every remark says that is about an unknown area."""
 
 Span = tuple[int, int]
 
@@ -55,6 +46,8 @@ class Part:
     """The area, longitude first; None if it is not known, which may be everywhere."""
     spans: tuple[Span, ...] = ()
     """Where these parts stand in the document; none if it is the whole."""
+    positions: tuple[int, ...] = ()
+    """Their positions among all parts, in document order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +59,7 @@ class DocumentArea:
     remarks: tuple[str, ...] = ()
     """What is wrong with them, and how they were understood."""
     unresolved: str | None = None
-    """The first remark on a geocode that counts as everywhere."""
+    """The first remark on an area that is unknown, and so counts as everywhere."""
 
     @property
     def shape(self) -> BaseGeometry | None:
@@ -83,15 +76,20 @@ def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | N
     (9.0, 47.5, 9.6, 47.75)
     """
     remarks: list[str] = []
-    parts: dict[tuple[AreaBlock, ...], list[Span]] = {}
-    for region in profile.regions(payload):
-        spans = parts.setdefault(region.blocks, [])
-        spans += [region.span] if region.span is not None else []
+    parts: dict[tuple[AreaBlock, ...], dict[int, Span]] = {}
+    for position, region in enumerate(profile.regions(payload)):
+        spans = parts.setdefault(region.blocks, {})
+        if region.span is not None:
+            spans[position] = region.span
     found = [
-        Part(union([shape for block in blocks for shape in _shapes(block, geocodes, remarks)]), tuple(spans))
+        Part(
+            union([shape for block in blocks for shape in _shapes(block, geocodes, remarks)]),
+            tuple(spans.values()),
+            tuple(spans),
+        )
         for blocks, spans in parts.items()
     ]
-    unresolved = next((each for each in remarks if each.startswith(_UNRESOLVED)), None)
+    unresolved = next((each for each in remarks if _EVERYWHERE in each), None)
     return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS], unresolved)
 
 
@@ -114,9 +112,9 @@ def _shapes(block: AreaBlock, geocodes: Geocodes | None, remarks: list[str]) -> 
     if block.shapes or any(system not in unknown for system, _ in block.geocodes):
         return shapes
     cause = "the stream has no `geocodes` table" if geocodes is None else "it is not in the stream's `geocodes` table"
-    remarks += [f"{_UNRESOLVED} {system} {code} counts as everywhere: {cause}" for system, code in unknown.items()]
+    remarks += [f"the geocode {system} {code} {_EVERYWHERE}: {cause}" for system, code in unknown.items()]
     if not unknown:
-        remarks.append("an area has neither coordinates nor a geocode, and counts as everywhere")
+        remarks.append(f"an area has neither coordinates nor a geocode, and {_EVERYWHERE}")
     return [None]
 
 
@@ -125,14 +123,19 @@ def select(
     profile: Profile | None,
     subscription_ids: Sequence[str],
     areas: Areas,
-    find: Callable[[str], Subscription | None],
+    find: Find | PartSelector,
     locate: Callable[[], DocumentArea] | None = None,
+    *,
+    report: Callable[[DeadLetter], None] = lambda letter: _log.warning("%s", letter),
 ) -> Sequence[str]:
     """Those of the subscriptions that a document matches whose area it touches.
 
     Subscriptions without an area are all among them, and so is every one if an area of the document is not known:
     better one alert too many. `find` gives a subscription, to see which parts of the document it selects. `locate`
     gives the area of the document; by default only its own coordinates count.
+
+    `report` gets a dead letter for each subscription that is left out because a limit kept its parts unknown, and one
+    without a subscription if the document's area cannot be read. By default they are logged.
 
     >>> cap = Profile.load("cap")
     >>> areas = Areas()
@@ -150,88 +153,53 @@ def select(
         parts = (document_area(profile, document.payload) if locate is None else locate()).parts
         if all(part.shape is None for part in parts):
             return subscription_ids
-        if len(parts) == 1:
-            assert parts[0].shape is not None
-            told = areas.touched(limited, parts[0].shape)
-        else:
-            told = _told_by_part(document, limited, parts, areas, find)
-    except (DocumentError, shapely.errors.GEOSException):
+        touching = areas.touched_by_each(limited, [part.shape for part in parts])
+        told = set.intersection(*touching)
+        if partly := sorted(set.union(*touching).intersection(limited) - told):
+            selector = find if isinstance(find, PartSelector) else PartSelector(find)
+            selections = selector(document, profile, partly)
+            by_position = {at: who for part, who in zip(parts, touching, strict=True) for at in part.positions}
+            # An area outside of all parts is about the whole document.
+            outside = [who for part, who in zip(parts, touching, strict=True) if not part.positions]
+            for positions, names in selections.groups:
+                if positions is None:
+                    told.update(names)
+                else:
+                    own = set(names)
+                    told.update(*(own & who for who in (*map(by_position.__getitem__, positions), *outside)))
+            for letter in selections.undecided:
+                report(letter)
+    except (DocumentError, shapely.errors.GEOSException) as error:
         # It exceeds the limits with which profiles read, or has a shape that cannot be compared.
+        report(DeadLetter("limit", f"its area cannot be read, and {_EVERYWHERE}: {error}", document.document_id))
         return subscription_ids
     return [name for name in subscription_ids if name in told or name not in shapes]
 
 
-def _told_by_part(
-    document: Document,
-    names: Sequence[str],
-    parts: Sequence[Part],
-    areas: Areas,
-    find: Callable[[str], Subscription | None],
-) -> set[str]:
-    """Those of some subscriptions that select a part about their area."""
-    every = set(names)
-    touching = [every if part.shape is None else areas.touched(names, part.shape) for part in parts]
-    told = set.intersection(*touching) & every
-    selected: dict[str, list[Span] | None] = {}
-    asked: Counter[str] = Counter()
-    for name in sorted((set.union(*touching) & every) - told):
-        subscription = find(name)
-        if subscription is None or subscription.language not in FILTER_LANGUAGES:
-            told.add(name)
-            continue
-        prefix = prefix_in(name)
-        key = str((bool(prefix), *(getattr(subscription, each) for each in _MEANING)))
-        if key not in selected:
-            asked[prefix] += 1
-            if asked[prefix] > _QUERIES or len(selected) >= _ALL_QUERIES:
-                told.add(name)
-                continue
-            selected[key] = _selected(subscription, document, is_tenants=bool(prefix))
-        spans = selected[key]
-        hit = (part.spans for part, who in zip(parts, touching, strict=True) if name in who)
-        if spans is None or any(not places or _overlap(spans, places) for places in hit):
-            told.add(name)
-    return told
-
-
 def relevant_parts(
-    subscription: Subscription, area: BaseGeometry | None, document: Document, parts: Sequence[Part]
+    name: str,
+    area: BaseGeometry | None,
+    document: Document,
+    profile: Profile,
+    parts: Sequence[Part],
+    selector: PartSelector,
 ) -> list[Span]:
-    """The parts that a subscription, given with its stored id, selects in its area; in document order.
+    """The parts that the subscription of a stored id selects in its area, in document order.
 
     A criterion that leaves none is dropped, as for a cancellation that only follows its alert.
     """
-    spans = sorted(span for part in parts for span in part.spans)
+    spans = _by_position(parts)
     if area is not None:
-        here = (part for part in parts if part.shape is None or part.shape.intersects(area))
-        spans = sorted(span for part in here for span in part.spans) or spans
-    if len(spans) > 1 and subscription.language in FILTER_LANGUAGES:
-        selected = _selected(subscription, document, is_tenants=bool(prefix_in(subscription.subscription_id)))
-        spans = [span for span in spans if _overlap(selected or (), [span])] or spans
-    return spans
+        spans = _by_position(part for part in parts if part.shape is None or part.shape.intersects(area)) or spans
+    if len(spans) > 1:
+        for positions, names in selector(document, profile, [name]).groups:
+            if names and positions is not None:
+                spans = {at: spans[at] for at in positions if at in spans} or spans
+    return sorted(spans.values())
 
 
-def _selected(subscription: Subscription, document: Document, *, is_tenants: bool) -> list[Span] | None:
-    """Where the nodes stand that a filter selects; None if that cannot be said."""
-    limits = Limits(cost_limit=_TENANT_COST) if is_tenants else Limits()
-    broker = Broker(BrokerSettings(node_limit=_NODES, limits=limits))
-    try:
-        broker.register_many([subscription])
-        # It is of the stream that the subscription reads: otherwise nobody would ask.
-        found = broker.match(
-            Document("document", document.payload, subscription.stream, arrival=document.arrival), nodes=True
-        )
-    except SardonyxError:
-        return None
-    nodes = [node for result in found for node in result.nodes]
-    if len(nodes) >= _NODES:
-        return None
-    spans = [(node.start, node.end) for node in nodes if node.start is not None and node.end is not None]
-    return spans if spans and len(spans) == len(nodes) else None
-
-
-def _overlap(some: Iterable[Span], others: Sequence[Span]) -> bool:
-    return any(start < other_end and other_start < end for start, end in some for other_start, other_end in others)
+def _by_position(parts: Iterable[Part]) -> dict[int, Span]:
+    return {at: span for part in parts for at, span in zip(part.positions, part.spans, strict=True)}
 
 
 class Areas:
@@ -275,6 +243,15 @@ class Areas:
             return self._intersecting(subscription_ids, shape)
         return (tree.touched(shape) - changed) | self._intersecting(changed, shape)
 
+    def touched_by_each(self, subscription_ids: Sequence[str], shapes: Sequence[BaseGeometry | None]) -> list[set[str]]:
+        """`touched` for each of several shapes; an unknown shape touches all."""
+        if len(shapes) == 1 or (self._tree is not None and len(subscription_ids) > _FEW):
+            touched: Callable[[BaseGeometry], set[str]] = partial(self.touched, subscription_ids)
+        else:
+            touched = _Tree({name: own for name in subscription_ids if (own := self.shapes.get(name))}).touched
+        every = set(subscription_ids) if any(shape is None for shape in shapes) else set()
+        return [every if shape is None else touched(shape) for shape in shapes]
+
     def _intersecting(self, names: Iterable[str], shape: BaseGeometry) -> set[str]:
         found = [(name, own) for name in names if (own := self.shapes.get(name)) is not None]
         if not found:
@@ -295,4 +272,4 @@ class _Tree:
         return STRtree(self._shapes)
 
     def touched(self, shape: BaseGeometry) -> set[str]:
-        return {self._names[row] for row in self._tree.query(shape, predicate="intersects")}
+        return set(map(self._names.__getitem__, self._tree.query(shape, predicate="intersects").tolist()))

@@ -17,8 +17,8 @@ from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.prose import with_bullets
 from sardonyx.service.account import Account
 from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
-from sardonyx.store.documents import as_bytes
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["facts_of", "summary", "written"]
@@ -59,15 +59,18 @@ def _of_parts(account: Account, notification: StoredNotification, profile: Profi
     """The facts of the parts that the subscription is about: an alert may warn of drizzle here and a flood there."""
     if not profile.document.part:
         return profile.facts(payload)
-    text = as_bytes(_core.decode(payload))  # spans are offsets into UTF-8
+    text = _core.decode(payload)  # pieces of bytes would have to keep the declared encoding
     parts = document_area(profile, text, account.references.streams.geocodes.get(notification.stream)).parts
     every = shown = sorted(span for part in parts for span in part.spans)
     if len(every) < 2:
         return profile.facts(payload)
     if known := account.subscription(notification.subscription_id):
-        subscription = replace(known.subscription, subscription_id=account.scope.stored(notification.subscription_id))
+        name = account.scope.stored(notification.subscription_id)
+        area = None if known.area is None else read_area(known.area)
         document = Document("", text, notification.stream, arrival=notification.notified_at)
-        shown = relevant_parts(subscription, None if known.area is None else read_area(known.area), document, parts)
+        service = account.service
+        selector = PartSelector(lambda _: known.subscription, service.tenants.budget, service.population.broker)
+        shown = relevant_parts(name, area, document, profile, parts, selector)
     before, after = text[: every[0][0]], text[every[-1][1] :]
     found = [profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS]]
     lines = _by_language(found)

@@ -40,6 +40,9 @@ class Batch:
         published: list[Published] = []
         for run in _independent_runs(documents):
             results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
+            for position, each in enumerate(results):
+                if letters := recipients.undecided.get((each.stream, each.document_id)):
+                    results[position] = replace(each, undecided=(*each.undecided, *letters))
             published += self._finish(run, results, references)
             recipients.forward()
         return [each for _, each in sorted(zip(order, published, strict=True))]
@@ -55,6 +58,7 @@ class Batch:
                 results[position] = replace(result, warning=profile.mismatch(document.payload or b""))
             if document.stream in followed and not result.is_duplicate:
                 new.append(Found(result.number, document))
+                references.warn_if_cut(document)
         references.record(new)
         return results
 

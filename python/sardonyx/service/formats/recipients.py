@@ -4,53 +4,75 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.model import Document, Subscription
+from sardonyx.model import DeadLetter, Document, Subscription
+from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import Areas, DocumentArea, select
 from sardonyx.service.formats.identity import Incoming, causal_order, incoming
 from sardonyx.service.formats.references import UNSTORED, References
+from sardonyx.settings import BrokerSettings
 from sardonyx.store.lookup import Found, Lookup, StatedId
 from sardonyx.store.notifications import Row
 from sardonyx.store.reference_data.alone import Alone
+from sardonyx.store.waiting import Delayed
 
 __all__ = ["DraftRecipient", "Recipients"]
 
-Find = Callable[[str], Subscription | None]
-
 
 def _in_area(
-    references: References, document: Document, number: int | None, ids: Sequence[str], areas: Areas, find: Find
-) -> Sequence[str]:
+    references: References,
+    document: Document,
+    number: int | None,
+    ids: Sequence[str],
+    areas: Areas,
+    selector: PartSelector,
+) -> tuple[Sequence[str], list[DeadLetter]]:
+    """The subscriptions whose area a document touches, and the dead letters of those that are undecided."""
     profile = references.streams.profile(document.stream) if areas.shapes else None
+    undecided: list[DeadLetter] = []
     if profile is None:
-        return ids
+        return ids, undecided
+
+    def warn(remark: str) -> None:
+        if number is None:  # only backtests and `explain` give a number
+            advice = "check the settings `geocodes` and `geocode_properties`" if "`geocodes`" in remark else ""
+            references.streams.warn(document, "area", remark, advice)
 
     def locate() -> DocumentArea:
         area = references.area(profile, document, number)
-        if area.unresolved and number is None:  # only backtests and `explain` give a number
-            references.streams.warn_unresolved(document, area.unresolved)
+        if area.unresolved:
+            warn(area.unresolved)
         return area
 
-    return select(document, profile, ids, areas, find, locate)
+    def report(letter: DeadLetter) -> None:
+        if letter.subscription_id is None:
+            warn(letter.message)
+        else:
+            undecided.append(letter)
+
+    return select(document, profile, ids, areas, selector, locate, report=report), undecided
 
 
 class Recipients:
-    """Selects the recipients of one batch of documents, in order, among the subscriptions that `find` knows."""
+    """Selects the recipients of one batch of documents, in order, among the subscriptions that `selector` finds."""
 
-    def __init__(self, references: References, areas: Areas, find: Find) -> None:
-        self._references, self._areas, self._find = references, areas, find
+    def __init__(self, references: References, areas: Areas, selector: PartSelector) -> None:
+        self._references, self._areas, self._selector, self._find = references, areas, selector, selector.find
         self._unwritten: dict[tuple[str | None, str], Sequence[str]] = {}
         self._selected: dict[tuple[str | None, str], list[StatedId]] = {}
+        self.undecided: dict[tuple[str | None, str], list[DeadLetter]] = {}
+        """By stream and document id, the dead letters that `forward` has yet to write."""
 
     def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
         """The subscriptions to notify of a stored document."""
         references = self._references
         if isinstance(document, Incoming) and document.envelope_matches:
             matched = [*matched, *filter(self._find, sorted(document.envelope_matches.keys() - matched))]
-        ids = _in_area(references, document, None, matched, self._areas, self._find)
+        ids, letters = self._in_area(document, matched)
         if references.are_followed(document.stream):
             document = incoming(document, references.streams.profile(document.stream))
             stated, referenced = references.stated_ids(document)
@@ -61,16 +83,36 @@ class Recipients:
             if ids:
                 self._unwritten[document.stream, document.document_id] = ids
                 self._selected[document.stream, document.document_id] = stated
+        notified = set(ids) if letters else set()
+        if letters := [each for each in letters if each.subscription_id not in notified]:
+            self.undecided[document.stream, document.document_id] = letters
         return ids
+
+    def _in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
+        """A delayed subscription that was changed or removed since the document came counts as it was then."""
+        former = document.former if isinstance(document, Delayed) else {}
+        current = [name for name in matched if name not in former] if former else matched
+        ids, letters = _in_area(self._references, document, None, current, self._areas, self._selector)
+        if not former:
+            return ids, letters
+        areas = Areas()
+        areas.update({name: each.area for name, each in former.items()})
+        selector = replace(self._selector, find=lambda name: former[name].subscription, broker=None)
+        others, more = _in_area(self._references, document, None, list(former), areas, selector)
+        return [*ids, *others], letters + more
 
     def forward(self, lookup: Lookup | None = None, up_to: int = UNSTORED) -> None:
         """Once the selected notifications are written, add the updates and cancellations that overtook their alert.
 
+        It also writes the dead letters of `undecided`.
         `lookup` is that of the transaction that wrote them. Documents past the number `up_to` are yet to be selected.
         """
         selected, self._selected = self._selected, {}
         self._unwritten.clear()
         lookup = lookup or self._references.lookup
+        for (stream, name), letters in self.undecided.items():
+            lookup.add_letters(lookup.by_ids(stream, [name])[name].number, letters)
+        self.undecided = {}
         referenced = lookup.referenced(each for stated in selected.values() for each in stated)
         pending = [
             found
@@ -110,11 +152,21 @@ class Recipients:
         return broker.match_batch([document]).results()[0]
 
     def _followers(self, names: Iterable[str], document: Document, matched: Container[str]) -> list[str]:
-        return [
-            name
-            for name in sorted(names)
-            if _can_follow(self._references, self._find(name), document, matched.__contains__)
-        ]
+        followers: list[str] = []
+        left_out: list[str] = []
+        for name in sorted(names):
+            subscription = self._find(name)
+            if _can_follow(self._references, subscription, document, matched.__contains__):
+                followers.append(name)
+            elif subscription is not None and subscription.language == "xquery":
+                left_out.append(name)
+        if left_out:
+            remark = (
+                "it updates or cancels a message, and does not reach the transformations that got that message but "
+                f"have no result for this one: {len(left_out):,}, such as {left_out[0]!r}"
+            )
+            self._references.streams.warn(document, "results", remark, "set `follow_without_result` to send it to them")
+        return followers
 
 
 def _can_follow(
@@ -134,7 +186,7 @@ class DraftRecipient:
     """The same decision for one subscription, had it always been registered. For one thread.
 
     `area` is GeoJSON. `alone` makes this subscription ready to match; it is called at most once. With
-    `by_log` the notification log says which earlier documents it received.
+    `by_log` the notification log says which earlier documents it received. `budget` is that of a `PartSelector`.
     """
 
     def __init__(
@@ -143,8 +195,12 @@ class DraftRecipient:
         draft: Subscription,
         area: str | None,
         alone: Callable[[], Alone],
+        budget: Callable[[str, int], BrokerSettings],
         by_log: bool = False,
     ) -> None:
+        self._selector = PartSelector(lambda _: draft, budget)
+        self.undecided: DeadLetter | None = None
+        """Why the last call of `is_in_area` could not tell, if so."""
         self._references, self._draft = references, draft
         self._alone, self._by_log = cache(alone), by_log
         self.has_area = area is not None
@@ -161,7 +217,9 @@ class DraftRecipient:
     def is_in_area(self, document: Document, number: int) -> bool:
         """Whether the parts of a document that it selects may touch its area."""
         ids = [self._draft.subscription_id]
-        return bool(_in_area(self._references, document, number, ids, self._areas, lambda _: self._draft))
+        told, undecided = _in_area(self._references, document, number, ids, self._areas, self._selector)
+        self.undecided = undecided[0] if undecided else None
+        return bool(told)
 
     def followed(self, document: Document, number: int) -> Found | None:
         """A referenced document that it receives, if there is one."""

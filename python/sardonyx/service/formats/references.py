@@ -35,8 +35,8 @@ class Streams(NamedTuple):
     settings: ServiceSettings
     profile: ProfileOf
     geocodes: Mapping[str | None, Geocodes]
-    unresolved: Counter[str | None]
-    """By stream, how often a geocode could not be resolved."""
+    warnings: Counter[tuple[str | None, str]]
+    """By stream and topic, how often `warn` was called."""
 
     @classmethod
     def load(cls, settings: ServiceSettings, profile: ProfileOf) -> Streams:
@@ -49,14 +49,12 @@ class Streams(NamedTuple):
             Counter(),
         )
 
-    def warn_unresolved(self, document: Document, remark: str) -> None:
-        """Log the 1st, 2nd, 4th, 8th and so on of a stream's unresolved geocodes."""
-        self.unresolved[document.stream] += 1
-        if (total := self.unresolved[document.stream]).bit_count() == 1:
-            _logger.warning(
-                "%r in %r: %s; check the settings `geocodes` and `geocode_properties` (%d so far)",
-                document.document_id, document.stream, " ".join(remark[:300].split()), total,
-            )  # fmt: skip
+    def warn(self, document: Document, topic: str, remark: str, advice: str = "") -> None:
+        """Log the 1st, 2nd, 4th, 8th and so on of a stream's remarks on a topic."""
+        self.warnings[document.stream, topic] += 1
+        if (total := self.warnings[document.stream, topic]).bit_count() == 1:
+            message = "; ".join(filter(None, (" ".join(remark[:300].split()), advice)))
+            _logger.warning("%r in %r: %s (%d so far)", document.document_id, document.stream, message, total)
 
 
 def _read_messages(streams: Streams, stream: str | None, payload: bytes) -> list[Facts]:
@@ -114,6 +112,12 @@ class References:
         stated = [(own.sender, own.document_id or "") for own in messages] or [(None, "")]
         return stated, [each[:2] for own in messages for each in own.references][-_REFERENCES:]
 
+    def warn_if_cut(self, document: Document) -> None:
+        """Log that a new document has more references than are followed."""
+        if (count := sum(len(each.references) for each in self._messages(document))) > _REFERENCES:
+            remark = f"only the last {_REFERENCES:,} of its {count:,} references are followed"
+            self.streams.warn(document, "references", remark)
+
     def record(self, documents: Iterable[Found]) -> None:
         """Index stored documents by the ids that they state and refer to."""
         self.lookup.add_aliases({number: self.stated_ids(document) for number, document in documents})
@@ -130,7 +134,8 @@ class References:
         while pending:
             found = pending.pop()
             if not found or len(seen) > _REFERENCES:
-                return DocumentArea(own.parts, ("it refers to a document of unknown area, and counts as everywhere",))
+                remark = "it refers to a document of unknown area, and counts as everywhere"
+                return DocumentArea(own.parts, (remark,), remark)
             for at, earlier in (each for each in found if each.number not in seen):
                 seen.add(at)
                 if self._inherits(profile, earlier):

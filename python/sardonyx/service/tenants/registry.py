@@ -97,6 +97,10 @@ class Tenants:
         """Whom a stored subscription, endpoint or stream belongs to."""
         return self.get(tenant_of(stored_id)) or self.operator
 
+    def budget(self, stored_id: str, document_bytes: int) -> BrokerSettings:
+        """`Owner.budget` of a subscription's owner."""
+        return self.owner_of(stored_id).budget(document_bytes)
+
     def confined(self, select: Select) -> Select:
         """A selection that keeps a tenant's notices from subscriptions of the operator that name no stream."""
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
+from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import Areas
 from sardonyx.service.backtesting import alone
 from sardonyx.service.formats.recipients import Recipients
@@ -46,15 +47,17 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
     subscription = replace(known.subscription, subscription_id=queries.scope.stored(name))
     areas, stored_id = Areas(), subscription.subscription_id
     areas.update({stored_id: known.area})
+    selector = PartSelector({stored_id: subscription}.get, lambda _, size: owner.budget(size))
+    recipients = Recipients(References(streams, Lookup(queries.store)), areas, selector)
+    is_recipient = bool(found.ids[document.document_id]) and stored_id in recipients.select(document, [stored_id])
+    for (undecided,) in recipients.undecided.values():
+        return replace(published, refused=replace(undecided, subscription_id=name), dead_letter=number)
     with resolving(queries.store, number) as connection:
-        if connection is None or not found.ids[document.document_id]:
+        if connection is None or not is_recipient:
             return published
         lookup = Lookup(connection)
-        recipients = Recipients(References(streams, lookup), areas, {stored_id: subscription}.get)
-        if stored_id not in recipients.select(document, [stored_id]):
-            return published
         if stored_id not in lookup.recipients(stored.number):
             result = found.results[document.document_id].get(name)
             lookup.notify([(stored.number, stored.document_id, stored_id, result, None)])
-            recipients.forward()
+            recipients.forward(lookup)
     return replace(published, subscriptions=(name,))

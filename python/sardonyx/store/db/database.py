@@ -182,6 +182,11 @@ def has_tenants(connection: sa.Connection) -> bool:
     return known or "suspended_at" in connection.exec_driver_sql("SELECT * FROM subscription LIMIT 0").keys()  # noqa: SIM118
 
 
+def has_former_areas(connection: sa.Connection) -> bool:
+    """Whether former subscriptions keep their areas. A store of a release is usable without an upgrade."""
+    return "area" in connection.exec_driver_sql("SELECT * FROM former_subscription LIMIT 0").keys()  # noqa: SIM118
+
+
 def is_in_force(connection: sa.Connection) -> sa.ColumnElement[bool]:
     """Whether a subscription belongs into the shared index: it is neither suspended nor isolated."""
     known = tables.subscription.c

@@ -14,6 +14,7 @@ mod inverted;
 mod joins;
 mod leads;
 pub mod naive;
+pub mod parts;
 mod postings;
 mod postponed;
 mod probes;
