@@ -1,5 +1,6 @@
 """Feeds as publishers send them, from the response to the subscriber's Atom feed."""
 
+import asyncio
 import gzip
 from xml.etree import ElementTree
 
@@ -27,11 +28,14 @@ def ids(service):
 
 
 def pages(folder):
-    """The console's first page and the metrics."""
+    """The console's first page and the metrics, without a start, which would retire the feed."""
     service = make(folder, data=folder)
     headers = {"Authorization": f"Bearer {(folder / 'key').read_text().strip()}"}
-    with TestClient(create_app(service), headers=headers) as client:
+    client = TestClient(create_app(service), headers=headers)
+    try:
         return client.get("/").text, client.get("/metrics").text
+    finally:
+        asyncio.run(service.close())
 
 
 def test_headers_and_compression_do_not_hide_a_feed(tmp_path):

@@ -17,6 +17,7 @@ from sardonyx.service import api, console
 from sardonyx.service.access.gate import Gate
 from sardonyx.service.access.head import Head
 from sardonyx.service.access.proxy import PublicUrl
+from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.api.shortcut import Shortcut
 from sardonyx.service.operations.standby import Inactive
 from sardonyx.service.problems import ProblemDetails, add_handlers
@@ -37,11 +38,14 @@ def create_app(service: Service) -> FastAPI:
         tasks: list[asyncio.Task[Any]] = []
         if importlib.util.find_spec("sardonyx.service.sources"):
             sources = importlib.import_module("sardonyx.service.sources")
+            await asyncio.to_thread(sources.retire_others, service)
             tasks.append(asyncio.create_task(sources.run(service)))
         if service.site is not None:
             from sardonyx.service import site  # needs the extra `kafka`
 
             tasks.append(asyncio.create_task(site.run(service, service.site)))
+        for task in tasks:
+            task.add_done_callback(_log_failure)
         standing_down = asyncio.create_task(service.stood_down.wait())
         standing_down.add_done_callback(lambda done: done.cancelled() or [task.cancel() for task in tasks])
         tasks.append(standing_down)
@@ -50,9 +54,7 @@ def create_app(service: Service) -> FastAPI:
         finally:
             for task in tasks:
                 task.cancel()
-            for failure in await asyncio.gather(*tasks, return_exceptions=True):
-                if isinstance(failure, Exception):
-                    _log.error("sources ended: %s", failure)
+            await asyncio.gather(*tasks, return_exceptions=True)
             await service.close()
 
     app = FastAPI(
@@ -71,8 +73,14 @@ def create_app(service: Service) -> FastAPI:
         app.servers = [{"url": service.settings.public_url}]
     if service.settings.is_postgresql:
         app.add_middleware(Inactive, root_path=service.settings.root_path, is_active=lambda: not service.is_displaced)
+    app.add_middleware(Reconnecting)
     _complete_description(app)
     return app
+
+
+def _log_failure(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled() and (error := task.exception()) is not None:
+        _log.error("sources ended, and are not read until the service is restarted: %s", error, exc_info=error)
 
 
 def _complete_description(app: FastAPI) -> None:

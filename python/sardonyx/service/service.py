@@ -115,7 +115,8 @@ class Service(Account):
         self.tenant_joins = TenantJoins(store, self.tenants)
         self.notices = Notices(store, self.tenants, self.clock, self._enqueue)
         self.keys = Keys(self.store, self.settings, self.clock)
-        self.metrics = Metrics(self, self.settings.streams, lambda: self.broker)
+        self.log = Log(self.store)
+        self.metrics = Metrics(self, self.settings.streams, lambda: self.broker, self.log.stalls)
         self.metrics.gauge("sardonyx_event_streams", "Open event streams.", lambda: self.open_streams)
         self.metrics.gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", self.free_bytes)
         self.metrics.gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
@@ -123,10 +124,11 @@ class Service(Account):
             "sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", self.tenant_joins.state_bytes
         )
         suspended = partial(suspension.suspended, store)
-        self.metrics.gauge("sardonyx_subscriptions_suspended", "Subscriptions that are suspended.", suspended)
+        self.metrics.gauge(
+            "sardonyx_subscriptions_suspended", "Subscriptions that are suspended.", suspended, reads_store=True
+        )
         with_lookups = partial(len, self.population.with_lookups)
         self.metrics.gauge("sardonyx_subscriptions_with_lookups", "Subscriptions with look-ups.", with_lookups)
-        self.log = Log(self.store)
         held_back = "For how long an open PostgreSQL transaction has held notifications back."
         self.metrics.gauge("sardonyx_log_held_back_seconds", held_back, self.log.held_seconds)
         self.delivery = Dispatcher(
@@ -200,17 +202,32 @@ class Service(Account):
             self.exported_up_to = (await asyncio.to_thread(Outbox, self.store)).cursor
         await self.log.start()
         await self.delivery.start()
+        assert self._claim is not None
+        self._claim.yield_while(self.log.stalls.reason)
         self._tasks = [
+            asyncio.create_task(self._log_stalls()),
             asyncio.create_task(self.log.run()),
-            asyncio.create_task(_every(0.2, self.write_batches)),
-            asyncio.create_task(_every(1, lambda: asyncio.to_thread(self.store.checkpoint))),
-            asyncio.create_task(_every(1, lambda: asyncio.to_thread(self._follow))),
-            asyncio.create_task(_every(1, self.notices.report_suspensions)),
-            asyncio.create_task(_every(5, self.match_waiting)),
-            asyncio.create_task(_every(1, self.keep_claim)),
-            asyncio.create_task(_every(60, self.watch)),
-            asyncio.create_task(_every(600, self.tidy)),
+            # Retried often: after an outage the stall must end before a standby tries the lock.
+            asyncio.create_task(_every(0.2, "writing queued notifications", self.write_batches, longest_pause=1)),
+            asyncio.create_task(_every(1, "the checkpoint", lambda: asyncio.to_thread(self.store.checkpoint))),
+            asyncio.create_task(_every(1, "following subscriptions", lambda: asyncio.to_thread(self._follow))),
+            asyncio.create_task(_every(1, "reporting suspensions", self.notices.report_suspensions)),
+            asyncio.create_task(_every(5, "matching delayed subscriptions", self.match_waiting)),
+            asyncio.create_task(_every(1, "checking the lock", self.keep_claim)),
+            asyncio.create_task(_every(60, "counting matches", self.watch)),
+            asyncio.create_task(_every(600, "retention and saving state", self.tidy)),
         ]
+
+    async def _log_stalls(self) -> None:
+        was_stuck = False
+        while True:
+            await asyncio.sleep(1)
+            reason = self.log.stalls.reason()
+            if reason is not None and not was_stuck:
+                _logger.error("not ready: %s", reason)
+            elif reason is None and was_stuck:
+                _logger.warning("delivery is no longer stuck")
+            was_stuck = reason is not None
 
     async def close(self) -> None:
         """Finish what is being written, and save the index for the next start."""
@@ -339,7 +356,7 @@ class Service(Account):
 
     async def write_batches(self) -> None:
         """Make rows of the notifications of documents that very many subscriptions match."""
-        while await asyncio.to_thread(notifications.flush_next, self.store):
+        while await self.log.stalls.run("writing queued notifications", notifications.flush_next, self.store):
             self.log.look()
 
     async def match_waiting(self) -> None:
@@ -399,6 +416,9 @@ class Service(Account):
             )
         finally:
             for name in gaps:
+                _logger.warning(
+                    "retention deleted notifications that the endpoint %s had not received; it is sent a gap", name
+                )
                 await self.delivery.change(name)
         await self.watch(learnt=True)
         await asyncio.to_thread(self.population.save)
@@ -407,7 +427,9 @@ class Service(Account):
         self.tenants.strikes.expire()
 
 
-async def _every(seconds: float, work: Callable[[], Awaitable[object]]) -> None:
+async def _every(
+    seconds: float, name: str, work: Callable[[], Awaitable[object]], longest_pause: float = _LONGEST_PAUSE_SECONDS
+) -> None:
     """Do something again and again; an error is logged, and the next time comes, later after each further error."""
     wait, is_first = seconds, True
     while True:
@@ -417,9 +439,9 @@ async def _every(seconds: float, work: Callable[[], Awaitable[object]]) -> None:
         except DisplacedError:
             return
         except Exception as error:
-            wait = max(seconds, min(2 * wait, _LONGEST_PAUSE_SECONDS))
+            wait = max(seconds, min(2 * wait, longest_pause))
             # A database may be away for a night: only the first time says where it happened.
-            _logger.error("maintenance failed; retrying in %g s: %s", wait, error, exc_info=is_first)
+            _logger.error("maintenance failed (%s); retrying in %g s: %s", name, wait, error, exc_info=is_first)
             is_first = False
         else:
             wait, is_first = seconds, True

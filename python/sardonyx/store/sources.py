@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
@@ -15,6 +16,7 @@ from sardonyx.store.tables import document, source, source_item, subscription
 # Built once: building a statement costs more than running it.
 _KEY: dict[str, Any] = {"source_id": sa.bindparam("name"), "stream": sa.bindparam("in_stream")}
 _SELECT = sa.select(source).filter_by(**_KEY)
+_SELECT_TIMES = sa.select(source.c.source_id, source.c.stream, source.c.due_at, source.c.checked_at)
 _INSERT = sa.insert(source).values(_KEY).returning(source)
 _UPDATE = sa.update(source).filter_by(**_KEY)
 _SELECT_ITEMS = sa.select(source_item).filter_by(**_KEY)
@@ -41,6 +43,24 @@ def save(
             connection.execute(_DELETE_ITEM, outdated)
         if marks:
             connection.execute(_INSERT_ITEM, [{**key, "item": item, "mark": marks[item]} for item in marks])
+
+
+def set_followed(store: Store, is_followed: Callable[[str, str], bool], now: datetime) -> list[tuple[str, str]]:
+    """Record which sources are followed, by id and stream; returns those that were followed until now.
+
+    The others are no longer due. They keep their items, so that following them again publishes nothing twice.
+    """
+    ended = []
+    with store.writing() as connection:
+        for name, stream, due_at, checked_at in connection.execute(_SELECT_TIMES).all():
+            key = {"name": name, "in_stream": stream}
+            if is_followed(name, stream):
+                if due_at is None and checked_at is not None:
+                    connection.execute(_UPDATE, key | {"due_at": now})
+            elif due_at is not None or checked_at is None:
+                connection.execute(_UPDATE, key | {"due_at": None, "checked_at": checked_at or now})
+                ended.append((name, stream))
+    return ended
 
 
 def refuse(store: Store, stream: str, letters: Iterable[DeadLetter]) -> None:

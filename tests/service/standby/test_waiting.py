@@ -38,6 +38,9 @@ def test_it_writes_nothing_and_outlasts_an_outage(server, database, tmp_path):
             for method, path in (("GET", "/readyz"), ("HEAD", "/"), ("PUT", "/v1/streams/s/documents/1")):
                 async with client.request(method, path) as response:
                     assert (response.status, response.headers["Retry-After"]) == (503, "1")
+            reconnecting = await client.get("/v1/events", headers={"Accept": "text/event-stream", "Last-Event-ID": "7"})
+            assert reconnecting.status == 200
+            assert (await reconnecting.text()).startswith("retry: 1000\nid: 7\nevent: unavailable\ndata: {")
 
     async def wait(start):
         with holding(database):

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Iterator
 
 from fastapi import APIRouter, Response
+from fastapi.concurrency import run_in_threadpool
 from fastapi.responses import PlainTextResponse
 
 from sardonyx.service.service import Service
@@ -22,18 +24,14 @@ def router(service: Service) -> APIRouter:
         return PlainTextResponse("ok\n")
 
     @routes.get("/readyz")
-    def readyz(strict: bool = False) -> Response:
-        """Whether documents can be published: the store answers, and the disk has room. `strict`: and Kafka works."""
-        try:
-            service.check()
-        except Exception as error:  # noqa: BLE001  whatever it is, it is not ready
-            is_told = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.ESTALE)
-            said = error.strerror if isinstance(error, OSError) and is_told else type(error).__name__
-            return PlainTextResponse(f"not ready: {said}\n", 503)
-        if service.disconnected:
-            # Publishing and delivery go on, so a load balancer should keep sending requests.
-            said = "a link to Kafka is down or still connecting; the console's overview has the cause\n"
-            return PlainTextResponse(f"not ready: {said}", 503) if strict else PlainTextResponse(f"ready, but {said}")
+    async def readyz(strict: bool = False) -> Response:
+        """Whether documents can be published and delivered. With `strict`, lesser faults count too."""
+        # This comes first, and needs no thread: the store may be holding all of them up.
+        if (reason := service.log.stalls.reason() or await run_in_threadpool(_obstacle, service)) is not None:
+            return PlainTextResponse(f"not ready: {reason}\n", 503)
+        # In spite of these, a load balancer should keep sending requests: a standby would fare no better.
+        if said := "; ".join(_lesser_faults(service)):
+            return PlainTextResponse(f"{'not ready:' if strict else 'ready, but'} {said}\n", 503 if strict else 200)
         return PlainTextResponse("ready\n")
 
     @routes.get("/metrics")
@@ -42,3 +40,21 @@ def router(service: Service) -> APIRouter:
         return Response(service.metrics.text(), media_type="text/plain; version=0.0.4")
 
     return routes
+
+
+def _obstacle(service: Service) -> str | None:
+    """Why no document can be published, in words that anybody may read."""
+    try:
+        service.check()
+    except Exception as error:  # noqa: BLE001  whatever it is, it is not ready
+        is_told = isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.ESTALE)
+        return error.strerror if isinstance(error, OSError) and is_told else type(error).__name__
+    return None
+
+
+def _lesser_faults(service: Service) -> Iterator[str]:
+    if service.disconnected:
+        yield "a link to Kafka is down or still connecting; the console's overview has the cause"
+    yield from map(str, service.log.stalls.stuck())
+    if (seconds := service.log.held_seconds()) >= service.log.stalls.limit_seconds:
+        yield f"an open transaction has held notifications back for {seconds:.0f} s; the log names its process"

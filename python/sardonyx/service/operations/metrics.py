@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
@@ -11,21 +12,25 @@ from prometheus_client.registry import Collector
 
 from sardonyx.broker import Broker
 from sardonyx.service.delivery.webhooks import Answer
+from sardonyx.service.operations.stalls import Stalls
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
 
 __all__ = ["Metrics"]
 
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+_log = logging.getLogger("sardonyx")
 
 
 class Metrics:
     """The metrics of one service, in the format of Prometheus. No label has a value for each subscription."""
 
-    def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker]) -> None:
+    def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker], stalls: Stalls) -> None:
         self._streams = set(streams)
         self.registry = CollectorRegistry()
-        self.registry.register(_State(queries, broker))
+        self._state = _State(queries, broker, stalls)
+        self.registry.register(self._state)
         documents = Counter(
             "sardonyx_documents", "Published documents, by outcome.", ["stream", "outcome"], registry=self.registry
         )
@@ -49,9 +54,12 @@ class Metrics:
             registry=self.registry,
         )  # fmt: skip
 
-    def gauge(self, name: str, description: str, read: Callable[[], float]) -> None:
-        """Add a gauge that is read at each scrape."""
-        Gauge(name, description, registry=self.registry).set_function(read)
+    def gauge(self, name: str, description: str, read: Callable[[], float], *, reads_store: bool = False) -> None:
+        """Add a gauge that is read at each scrape; one that `reads_store` is left out while that does not answer."""
+        if reads_store:
+            self._state.store_gauges.append((name, description, read))
+        else:
+            Gauge(name, description, registry=self.registry).set_function(read)
 
     def published(self, published: Iterable[Published]) -> None:
         """Count documents that were published."""
@@ -82,19 +90,36 @@ class Metrics:
 class _State(Collector):
     """What the store and the index say when somebody looks."""
 
-    def __init__(self, queries: Queries, broker: Callable[[], Broker]) -> None:
-        self._queries, self._broker = queries, broker
+    def __init__(self, queries: Queries, broker: Callable[[], Broker], stalls: Stalls) -> None:
+        self._queries, self._broker, self._stalls = queries, broker, stalls
+        self.store_gauges: list[tuple[str, str, Callable[[], float]]] = []
 
     def collect(self) -> Iterator[Metric]:
         """The state as it is."""
         stats = self._broker().stats()
-        totals = self._queries.delivery_totals()
-        sources = self._queries.sources()
-        reached = {each.source_id: each.succeeded_at for each in sources}
+        stuck, stored = self._stalls.reason() is not None, []
+        # The scrape that reports a store's failure must neither wait for that store nor fail with it.
+        if not stuck:
+            try:
+                stored = list(self._of_store())
+            except (*DATABASE_ERRORS, OSError) as error:
+                _log.warning("the metrics of the store are left out: %s", getattr(error, "orig", error))
         for name, text, value in (
             ("sardonyx_subscriptions", "Active subscriptions.", stats["subscriptions"]),
             ("sardonyx_index_bytes", "Size of the index.", stats["index_bytes"]),
             ("sardonyx_index_generation", "The generation of the index.", self._broker().generation),
+            ("sardonyx_delivery_stuck", "1 while delivery is stuck on the store.", stuck),
+            ("sardonyx_store_up", "1 if the store gave its metrics for this scrape.", bool(stored)),
+        ):
+            yield GaugeMetricFamily(name, text, value)
+        yield from stored
+
+    def _of_store(self) -> Iterator[Metric]:
+        totals = self._queries.delivery_totals()
+        sources = self._queries.sources()
+        reached = {each.source_id: each.succeeded_at for each in sources}
+        for name, text, value in (
+            *((name, text, read()) for name, text, read in self.store_gauges),
             (
                 "sardonyx_notifications_waiting",
                 f"Pending notifications, counted up to {MANY:,} per endpoint.",

@@ -8,11 +8,13 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple, ParamSpec, TypeVar
 
-__all__ = ["Stall", "Stalls"]
+__all__ = ["SAVING_CURSORS", "Stall", "Stalls"]
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
+SAVING_CURSORS = "saving the cursors"
+"""The only step without which delivery goes on. A takeover would then repeat all that was delivered meanwhile."""
 _RETRY_SECONDS = 15.0
 """A failure that is not repeated within this time is over, as when its endpoint was deleted."""
 
@@ -32,6 +34,8 @@ class Stalls:
     """Times the steps in which delivery uses the store. Thread-safe. Waiting for an endpoint is not a stall."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
+        self.limit_seconds = 30.0
+        """From this duration on a step is stuck. A dead connection to PostgreSQL is replaced well within it."""
         self._now = now
         self._changing = threading.Lock()
         self._running: dict[object, tuple[str, float]] = {}
@@ -58,14 +62,19 @@ class Stalls:
             with self._changing:
                 del self._running[call]
 
-    def longest(self) -> Stall | None:
-        """The step that has been running or failing for the longest time; None if no step is."""
+    def reason(self) -> str | None:
+        """Why delivery is stuck; None if it is not."""
+        stall = next((each for each in self.stuck() if each.step != SAVING_CURSORS), None)
+        return None if stall is None else f"delivery is stuck on the store: {stall}"
+
+    def stuck(self) -> list[Stall]:
+        """The steps that have been running or failing for `limit_seconds`, the longest first."""
         with self._changing:
             now = self._now()
             failing = {step: since for step in self._failing if (since := self._failing_since(step, now)) is not None}
             steps = [*self._running.values(), *failing.items()]
         stalls = (Stall(step, now - since, step in failing) for step, since in steps)
-        return max(stalls, key=lambda stall: stall.seconds, default=None)
+        return sorted((each for each in stalls if each.seconds >= self.limit_seconds), key=lambda each: -each.seconds)
 
     def _failing_since(self, step: str, now: float) -> float | None:
         first, last = self._failing.get(step, (None, now))

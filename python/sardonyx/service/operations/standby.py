@@ -13,6 +13,7 @@ from types import FrameType
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.operations.listener import Listener
 from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
@@ -111,7 +112,7 @@ def _refusing(listening: socket.socket, root_path: str) -> Iterator[None]:
     async def app(scope: Scope, receive: Receive, send: Send) -> None:
         await _refusal(scope, root_path)(scope, receive, send)
 
-    server = Listener(app, lifespan="off", ws="none")
+    server = Listener(Reconnecting(app), lifespan="off", ws="none")
     thread = threading.Thread(target=server.run, args=([listening.dup()],), name="sardonyx-standby", daemon=True)
     thread.start()
     try:

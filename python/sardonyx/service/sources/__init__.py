@@ -9,13 +9,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 
 from sardonyx.service.service import Service
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.settings import ServiceSettings, SourceSettings
 from sardonyx.service.sources.feeds import FeedReader
 from sardonyx.service.sources.fetching import FeedPool, origin
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.sources import set_followed
 
-__all__ = ["run"]
+__all__ = ["retire_others", "run"]
 
 _logger = logging.getLogger("sardonyx")
 _START_GAP_SECONDS = 0.02
@@ -24,20 +26,46 @@ _HOST_START_GAP_SECONDS = 0.1
 
 async def run(service: Service) -> None:
     """Follow all sources of the settings until it is cancelled."""
-    sources = [(stream, source) for stream, each in service.settings.streams.items() for source in each.sources]
-    names: Counter[tuple[str, str]] = Counter()
+    sources = list(_configured(service.settings))
+    delays = _start_delays([source for _, _, source in sources])
     async with aclosing(FeedPool(service.settings)) as pool, asyncio.TaskGroup() as readers:
-        for (stream, source), delay in zip(sources, _start_delays([source for _, source in sources]), strict=True):
+        for (name, stream, source), delay in zip(sources, delays, strict=True):
             if source.kafka is not None:
                 from sardonyx.service.sources.topics import follow_topic  # needs the extra `kafka`
 
                 readers.create_task(follow_topic(service, stream, source))
-                continue
+            else:
+                readers.create_task(_follow(service, pool, stream, source, name, delay))
+
+
+def retire_others(service: Service) -> None:
+    """Take the sources of earlier runs off the overview and the metrics, unless the settings still have them."""
+    followed = {(name, stream) for name, stream, _ in _configured(service.settings)}
+    site = service.site
+
+    def is_followed(name: str, stream: str) -> bool:
+        is_link = site is not None and not stream and name.startswith(f"site {site.settings.site}: ")
+        return is_link or (name, stream) in followed
+
+    try:
+        ended = set_followed(service.store, is_followed, service.clock.now())
+    except DATABASE_ERRORS as error:  # the service has to start on a full disk too
+        _logger.error("the list of sources is outdated until the next start: %s", getattr(error, "orig", error))
+        return
+    for name, stream in ended:
+        into = f" (stream {stream})" if stream else ""
+        _logger.warning("%s%s is no longer followed, since the settings and options do not name it", name, into)
+
+
+def _configured(settings: ServiceSettings) -> Iterator[tuple[str, str, SourceSettings]]:
+    """Each source after its id in the store and its stream."""
+    for stream, each in settings.streams.items():
+        names: Counter[str] = Counter()
+        for source in each.sources:
             # One URL may serve different feeds to different accounts.
-            names[stream, source.name] += 1
-            count = names[stream, source.name]
-            name = f"{source.name} ({count})" if source.feed and count > 1 else source.name
-            readers.create_task(_follow(service, pool, stream, source, name, delay))
+            names[source.name] += 1
+            count = names[source.name]
+            yield f"{source.name} ({count})" if source.feed and count > 1 else source.name, stream, source
 
 
 def _start_delays(sources: Sequence[SourceSettings]) -> Iterator[float]:

@@ -24,9 +24,11 @@ from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.contents import Contents, ContentsReader
 from sardonyx.service.sources.error_log import ErrorLog
 from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
+from sardonyx.service.sources.losses import Losses
 from sardonyx.service.sources.memory import Memory
 from sardonyx.service.sources.publishing import document_of, embedded, last_number, publish
 from sardonyx.service.sources.upgrade import not_published_whole, published_before, warn_of_old_prefixes
+from sardonyx.store import sources
 
 __all__ = ["FeedReader"]
 
@@ -74,6 +76,7 @@ class FeedReader:
         self._fetcher = Fetcher(pool, source)
         self._contents = ContentsReader(service, memory.stream, source)
         self._errors = ErrorLog(memory.source_id, memory.stream, service.clock)
+        self._losses = Losses(memory.source_id, memory.stream, service.clock)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
         """Links that sent `Retry-After`."""
@@ -158,6 +161,8 @@ class FeedReader:
             items = await self._publish_whole(contents)
         else:
             items = await self._publish_parts(contents, known | memory.items.keys(), response.url)
+            if known.isdisjoint(contents.entries):  # otherwise an earlier release had other fingerprints for them
+                self._losses.check_overlap(memory.present, contents.entries)
         errors = contents.errors
         # A conditional request would hide the entries that failed.
         validators = (response.headers.get(name, "") for name in ("ETag", "Last-Modified"))
@@ -219,9 +224,13 @@ class FeedReader:
         now = self._service.clock.now()
         self._not_before = {link: moment for link, moment in self._not_before.items() if moment > now}
         failed: dict[str, str] = {}
+        links: dict[str, str] = {}
         for start in range(0, len(entries), REQUESTS_PER_HOST):
             batch = entries[start : start + REQUESTS_PER_HOST]
             targets = await self._work(self._targets, batch, url)
+            links |= {
+                entry.fingerprint: to for (entry, _), to in zip(batch, targets, strict=True) if isinstance(to, str)
+            }
             outcomes = await asyncio.gather(*map(self._linked, (entry for entry, _ in batch), targets))
             documents: list[Document] = []
             for (entry, _), outcome in zip(batch, outcomes, strict=True):
@@ -231,6 +240,9 @@ class FeedReader:
                     documents += _oldest_first(outcome)
             await self._publish(documents)
         self._retries = {key: retry for key, retry in self._retries.items() if key in failed}
+        if letters := self._losses.abandoned(set(links.values())):
+            await self._work(sources.refuse, self._service.store, self._memory.stream, letters)
+        self._losses.note_failing({links[key]: error for key, error in failed.items() if key in links})
         return failed
 
     async def _linked(self, entry: Entry, target: _Target) -> list[Document] | str:

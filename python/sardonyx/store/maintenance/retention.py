@@ -58,7 +58,8 @@ def delete_old(
     ):
         while _delete_first(store, table, moment, now, days):
             pass
-    gaps.update(_delete_of_joins(store, now - timedelta(days=30)))
+    while numbers := _old_of_joins(store, now - timedelta(days=30)):
+        gaps.update(_delete_notifications(store, numbers))
 
 
 def _next_stream(store: Store, after: str | None) -> str | None:
@@ -127,11 +128,18 @@ def _delete_first(store: Store, table: sa.Table, moment: sa.Column[datetime], no
     return len(old) == _AT_A_TIME
 
 
-def _delete_of_joins(store: Store, before: datetime) -> Mapping[str, int]:
-    """Delete old notifications of joins, which belong to no document."""
-    first = sa.select(_told.number).where(_told.document.is_not(None)).order_by(_told.number).limit(1)
-    own = (_told.document.is_(None), _told.number < first.scalar_subquery(), _told.notified_at < before)
+def _old_of_joins(store: Store, before: datetime) -> list[int]:
+    """Some old notifications of joins, which belong to no document."""
+    asked = sa.select(_told.number).where(_told.document.is_(None), _told.notified_at < before)
+    with store.reading() as connection:
+        return sorted(connection.scalars(asked.limit(_AT_A_TIME)))
+
+
+def _delete_notifications(store: Store, numbers: list[int]) -> Mapping[str, int]:
+    gaps: dict[str, int] = {}
     with store.writing() as connection:
-        gaps = _note_deleted(connection, *own)
-        connection.execute(sa.delete(tables.notification).where(*own))
+        for start in range(0, len(numbers), _DELETED_AT_A_TIME):
+            some = _told.number.in_(numbers[start : start + _DELETED_AT_A_TIME])
+            gaps.update(_note_deleted(connection, some))
+            connection.execute(sa.delete(tables.notification).where(some))
     return gaps

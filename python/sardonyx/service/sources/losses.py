@@ -1,0 +1,61 @@
+"""`Losses`: notices entries that left a feed before they could be published."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Mapping
+from datetime import datetime, timedelta
+
+from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
+from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.model import DeadLetter
+from sardonyx.service.clock import Clock
+
+__all__ = ["Losses"]
+
+_logger = logging.getLogger("sardonyx")
+_INTERVAL = timedelta(hours=1)
+_CHARACTERS = 400
+_FEW_ENTRIES = 5
+"""A shorter feed often replaces all its entries without any others in between."""
+
+
+class Losses:
+    """Compares the polls of one feed. Not thread-safe."""
+
+    def __init__(self, source_id: str, stream: str, clock: Clock) -> None:
+        self._name = f"{source_id} (stream {stream})"
+        self._clock = clock
+        self._logged_at: datetime | None = None
+        self._failing: dict[str, str] = {}
+        """The last error of each link whose document is not published yet."""
+
+    def check_overlap(self, before: Collection[str], now: Collection[str]) -> None:
+        """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen."""
+        if len(now) >= len(before) >= _FEW_ENTRIES and not any(key in before for key in now):
+            moment = self._clock.now()
+            if self._logged_at is None or abs(moment - self._logged_at) >= _INTERVAL:
+                self._logged_at = moment
+                _logger.warning(
+                    "%s may have had entries that were missed: all %d entries changed between two polls; "
+                    "lower its every_seconds. This is logged at most hourly",
+                    self._name,
+                    len(now),
+                )
+
+    def abandoned(self, links: Collection[str]) -> list[DeadLetter]:
+        """Dead letters for the failing links that are not among those of the present poll."""
+        said = "its entry left the feed before the document could be fetched"
+        return [
+            DeadLetter("missing_payload", f"{said}: {_printable(error)}", _printable(split_credentials(link)[0]))
+            for link, error in self._failing.items()
+            if link not in links
+        ]
+
+    def note_failing(self, errors: Mapping[str, str]) -> None:
+        """Take the links that fail at present, once the `abandoned` ones are stored."""
+        self._failing = dict(errors)
+
+
+def _printable(text: str) -> str:
+    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(text)[:_CHARACTERS])

@@ -1,0 +1,141 @@
+"""What the service stops following, deletes or misses is said when it happens."""
+
+import asyncio
+import json
+from datetime import timedelta
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx import Document, Subscription
+from sardonyx.profiles import Profile
+from sardonyx.relational import install
+from sardonyx.service.delivery import endpoints
+from sardonyx.store import Delivery
+from sardonyx.store.maintenance import retention
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import client_of, listening, make, soon
+from tests.service.receiver import receiving
+from tests.support.feeds import item, rss, run, serving, stored
+
+PAID = "shop//order->o[k->a] FOLLOWED BY{a = b, 1 h} shop//pay->p[k->b] PUBLISH paid"
+
+
+@pytest.mark.parametrize("has_archive", [False, True])
+def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monkeypatch, caplog):
+    """Whether an older notification is kept for ever, or no other one is left."""
+    monkeypatch.setattr(retention, "_AT_A_TIME", 2)
+    clock = SimulatedClock()
+
+    async def go():
+        streams = {"shop": {"keep_days": 7}, "archive": {"keep_days": None}}
+        async with receiving() as receiver, opened(clock, streams=streams) as service:
+            await endpoints.put(service, "e", receiver.url)
+            await service.delivery.stop()
+            service.register(Subscription("kept", "/*", stream="archive"))
+            service.register(Subscription("join", PAID, language="xscl"))
+            service.register(Subscription("reader", "/*", stream="paid"), Delivery(endpoint="e"))
+            if has_archive:
+                await service.publish(Document("a", "<a/>", "archive"))
+            for name in (f"{kind} {key}" for key in range(5) for kind in ("order", "pay")):
+                await service.publish(Document(name, "<{0}><k>{1}</k></{0}>".format(*name.split()), "shop"))
+            for days, left in ((29, 5), (2, 0)):
+                clock.move(timedelta(days=days))
+                await service.tidy()
+                assert sum(each.stream == "paid" for each in service.notifications(subscription_id="reader")) == left
+                assert ("the endpoint e had not received" in caplog.text) == (not left)
+            assert sum(each.stream == "archive" for each in service.notifications()) == has_archive
+
+    asyncio.run(go())
+
+
+def test_removed_sources_leave_overview_and_metrics_and_return_without_repeating(tmp_path, caplog):
+    folder = tmp_path / "in"
+    folder.mkdir()
+
+    async def serve(sources, is_done):
+        service = make(tmp_path, streams={"s": {"sources": sources}})
+        async with listening(service) as client:
+            await soon(lambda: is_done(service))
+            pages = [await (await client.get(path)).text() for path in ("/", "/metrics")]
+            return [str(folder) in page for page in pages], ["/news" in page for page in pages], len(stored(service))
+
+    async def go():
+        async with serving() as site:
+            site.put("/news", rss(item("1")))
+            both = [{"feed": f"{site.url}/news"}, {"folder": folder}]
+
+            def are_read(service):
+                return sum(each.succeeded_at is not None for each in service.sources()) == 2
+
+            assert await serve(both, are_read) == ([True, True], [True, True], 1)
+            for kept, shown in ((both[1:], [True, True]), ([], [False, False])):
+                count = 2 - len(kept)
+                found = await serve(kept, lambda _, count=count: caplog.text.count("no longer followed") == count)
+                assert found == (shown, [False, False], 1)
+            assert f"{site.url}/news (stream s) is no longer followed" in caplog.text
+            site.put("/news", rss(item("2"), item("1")))
+            found = await serve(both, lambda service: are_read(service) and len(stored(service)) > 1)
+            assert found == ([True, True], [True, True], 2)
+
+    asyncio.run(go())
+
+
+def test_a_feed_that_moves_faster_than_it_is_polled_is_reported(tmp_path, caplog):
+    async def test(_service, reader, site):
+        for first, warnings in ((0, 0), (4, 0), (20, 1), (40, 1)):
+            site.put("/feed", rss(*(item(str(first + number)) for number in range(5))))
+            await reader.look()
+            assert caplog.text.count("all 5 entries changed between two polls") == warnings
+
+    run(tmp_path, test)
+
+
+def test_an_alert_that_leaves_the_feed_before_it_was_fetched_is_a_dead_letter(tmp_path):
+    async def test(service, reader, site):
+        lost = item("a", link="/lost.xml?token=secret")
+        for items in ([lost, item("b", link="/late.xml")], [lost, item("b", "edited", link="/late.xml")]):
+            site.put("/feed", rss(*items))
+            await reader.look()
+            assert not service.dead_letters()
+            site.put("/late.xml", Profile.load("cap").sample("storm.xml"))
+        site.put("/feed", rss())
+        await reader.look()
+        await reader.look()
+        (letter,) = service.dead_letters()
+        assert letter.kind == "missing_payload"
+        assert letter.document_id.startswith(f"{site.url}/lost.xml?token=***")
+        assert "left the feed" in letter.message
+        assert letter.message.endswith(f"{letter.document_id} returned 404 Not Found")
+        assert "secret" not in letter.message
+        assert len(stored(service)) == 1
+
+    run(tmp_path, test, "cap")
+
+
+def test_a_browser_that_reconnects_is_told_to_try_again(service, monkeypatch):
+    async def unavailable(*_):
+        raise sa.exc.TimeoutError
+
+    monkeypatch.setattr("sardonyx.service.api.notifications._start", unavailable)
+    browser = {"Accept": "text/event-stream", "Last-Event-ID": "7"}
+    with client_of(service) as client:
+        response = client.get("/v1/events", headers=browser)
+        assert (response.status_code, response.headers["Content-Type"]) == (200, "text/event-stream; charset=utf-8")
+        fields = dict(line.split(": ", 1) for line in response.text.removesuffix("\n\n").split("\n"))
+        assert (fields["id"], fields["event"], json.loads(fields["data"])["status"]) == ("7", "unavailable", 503)
+        assert int(fields["retry"]) >= 1000
+        for name, value in browser.items():
+            assert client.get("/v1/events", headers={name: value}).status_code == 503
+        assert client.get("/v1/events", headers={**browser, "Authorization": "Bearer wrong"}).status_code == 401
+
+
+@pytest.mark.slow
+def test_an_area_gets_a_warning_where_the_database_matches_without_it(tmp_path, database):
+    service = make(tmp_path, store=database, streams={"alerts": {"profile": "cap"}})
+    fields = {"query": "/*", "stream": "alerts", "area": {"type": "Point", "coordinates": [8, 50]}}
+    with client_of(service) as client:
+        assert "ignores its area" not in client.put("/v1/subscriptions/near", json=fields).text
+        install(service.store)
+        assert "ignores its area" in client.put("/v1/subscriptions/near", json=fields).json()["warnings"][-1]
+        assert "ignores its area" not in client.put("/v1/subscriptions/all", json={"query": "/*"}).text
