@@ -64,6 +64,36 @@ def test_an_area_that_cannot_be_read_may_be_anywhere() -> None:
     assert told(half, far=point(100, 0)) == ["far", "without"]
 
 
+@pytest.mark.parametrize(
+    "area",
+    [
+        "<polygon>-34,18,0 -33,18,0 -33,19,0 -34,19,0 -34,18,0</polygon>",
+        "<polygon>-34,18,120 -33,18,95.5 -33,19.5,80 -34,18,120</polygon>",
+        "<polygon>\u221234,18 \u221233,18 \u221233,19.5 \u221234,18</polygon>",
+        "<polygon>-34, 18; -33, 18; -33, 19.5; -34, 18</polygon>",
+        "<circle>-33.3,18.4,0 20</circle>",
+    ],
+)
+def test_altitudes_and_typeset_signs_do_not_move_an_area(area):
+    places = {"here": point(18.4, -33.3), "north": point(18.4, 33.3), "far": point(10, 0)}
+    assert told(ALERT.format(area), **places) == ["here", "without"]
+
+
+@pytest.mark.parametrize(
+    "area",
+    [
+        "<polygon>47,5,9,1 47,7,9,1 47,7,9,6 47,5,9,1</polygon>",
+        "<circle>47,6,9,3 2,5</circle>",
+        "<circle>33.9S,18.4E 20</circle>",
+        "<polygon>47°30',9°10' 47°45',9°10' 47°45',9°40' 47°30',9°10'</polygon>",
+        "<circle>47.6,9.3 -20</circle>",
+    ],
+)
+def test_coordinates_in_another_notation_are_not_guessed(area):
+    assert told(ALERT.format(area), far=point(100, 0)) == ["far", "without"]
+    assert "cannot be read" in document_area(CAP, ALERT.format(area)).unresolved
+
+
 STORM_HERE_ENDED_THERE = """<alert xmlns='urn:oasis:names:tc:emergency:cap:1.2'>
 <info><language>en</language><severity>Severe</severity><area><polygon>47,9 48,9 48,10 47,9</polygon></area></info>
 <info><language>fr</language><severity>Severe</severity><area><polygon>47,9 48,9 48,10 47,9</polygon></area></info>

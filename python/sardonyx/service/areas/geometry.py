@@ -23,6 +23,9 @@ from sardonyx.errors import InvalidFieldError
 __all__ = ["as_geojson", "as_written", "read_area", "read_many", "shape_of", "swapped"]
 
 _NUMBER = re.compile(r"[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?")
+_MINUS = str.maketrans("\N{MINUS SIGN}\N{EN DASH}", "--")
+_NOT_DECIMAL_DEGREES = re.compile(r"(?<![A-Za-z])[SW](?![A-Za-z])|\d['′:]", re.IGNORECASE)
+"""A hemisphere in place of a sign, or minutes."""
 _KM_OF_A_DEGREE = 111.195
 _DIGITS = 9
 """Digits of a degree; the last one is a tenth of a millimetre."""
@@ -91,7 +94,7 @@ def as_geojson(text: str) -> str:
         read_area(text)
         return text.strip()
     remarks: list[str] = []
-    shape = _shape([float(number) for number in _NUMBER.findall(text)], remarks)
+    shape = _shape(_numbers(text, remarks), remarks)
     if _SWAPPED in remarks:
         raise InvalidFieldError(f"area {text[:60]!r}: the latitude comes first, and is 90 at most")
     if shape is None or re.search(r"[A-Za-z]", text):
@@ -137,18 +140,32 @@ def shape_of(text: str, remarks: list[str]) -> BaseGeometry | None:
     >>> shape_of("47.50,9.00 47.75,9.00 47.75,9.60 47.50,9.60 47.50,9.00", []).bounds
     (9.0, 47.5, 9.6, 47.75)
     """
-    shape = _shape([float(number) for number in _NUMBER.findall(text)], remarks)
+    shape = _shape(_numbers(text, remarks), remarks)
     if shape is None:
         remarks.append(f"the area {text[:60]!r} counts as everywhere: it cannot be read as latitudes and longitudes")
         return None
     return _around_the_world(_valid(shape))
 
 
+def _numbers(text: str, remarks: list[str]) -> list[float]:
+    """The numbers of an area, without altitudes; none if pairing them up could give another place."""
+    text = re.sub(r"\s*,\s*", ",", text.translate(_MINUS))
+    tuples = [found for each in re.split(r"[\s;]+", text) if (found := _NUMBER.findall(each))]
+    sizes = [len(each) for each in tuples]
+    has_decimal_commas = "." not in text and len(sizes) > 1 and (set(sizes) == {4} or sizes == [4, 2])
+    if has_decimal_commas or _NOT_DECIMAL_DEGREES.search(text):
+        return []
+    if sizes == [3, 1] or (len(sizes) > 2 and set(sizes) == {3}):
+        remarks.append("the document's coordinates have a third number; it was taken for an altitude")
+        tuples = [each[:2] for each in tuples]
+    return [float(number) for each in tuples for number in each]
+
+
 def _shape(numbers: Sequence[float], remarks: list[str]) -> BaseGeometry | None:
     """A point, circle, box or polygon of numbers, latitude first."""
     radius = numbers[2] if len(numbers) == 3 else 0
     numbers = numbers[:2] if len(numbers) == 3 else numbers
-    if len(numbers) < 2 or len(numbers) % 2 or not all(map(math.isfinite, numbers)):
+    if len(numbers) < 2 or len(numbers) % 2 or not all(map(math.isfinite, numbers)) or radius < 0:
         return None
     latitudes, longitudes = numbers[::2], numbers[1::2]
     if max(map(abs, latitudes)) > 90:
