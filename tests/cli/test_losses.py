@@ -66,6 +66,13 @@ def test_folders_without_documents() -> None:
     assert message == "warning: empty: the folder holds no document (hidden ones do not count)\n"
 
 
+def test_hidden_xml_files_are_named():
+    for name in (".late.xml", "._a.xml", ".DS_Store"):
+        Path("in", name).write_text("<a/>")
+    _, message, _ = match("-s", "q.txt", "in")
+    assert message == "warning: in: hidden XML files are left out unless you name them: 1, such as in/.late.xml\n"
+
+
 def test_repeated_ids() -> None:
     Path("r.txt").write_text("/b\n")
     arguments = ("-s", "q.txt", "-s", "r.txt")

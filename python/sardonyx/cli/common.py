@@ -194,11 +194,17 @@ def progress(what: str, total: int | None = None) -> Iterator[Callable[[int], No
         yield lambda done: bar.update(task, completed=done)
 
 
+def _is_meant_as_xml(path: str) -> bool:
+    """False for `._a.xml`, in which macOS keeps the attributes of `a.xml`."""
+    return path.lower().endswith(".xml") and not os.path.basename(path).startswith("._")
+
+
 def expand(names: Iterable[str]) -> list[str | DeadLetter]:
     """The documents that arguments name, as given: files, those below folders, those that fit patterns, `-`.
 
     What is there and cannot be read is a dead letter: folders, links to nothing. Names that start with a dot are left
-    out of folders. Raises `click.UsageError` for a name of nothing, and warns of a folder without documents.
+    out of folders. Raises `click.UsageError` for a name of nothing, and warns of a folder without documents
+    and of hidden XML files.
     """
     found: list[str | DeadLetter] = []
     for name in names:
@@ -206,6 +212,10 @@ def expand(names: Iterable[str]) -> list[str | DeadLetter]:
             inside = folders.below(name)
             if not inside.files and not inside.faults:
                 warn(f"{name}: the folder holds no document (hidden ones do not count)")
+            elif hidden := sorted(filter(_is_meant_as_xml, inside.hidden)):
+                warn(
+                    f"{name}: hidden XML files are left out unless you name them: {len(hidden):,}, such as {hidden[0]}"
+                )
         elif name == "-" or os.path.lexists(name):
             found.append(name)
             continue

@@ -23,6 +23,8 @@ class Found:
     """Their paths, in order."""
     faults: list[OSError] = field(default_factory=list)
     """Folders that cannot be looked into, links to nothing, devices: `filename` says which, `strerror` why."""
+    hidden: list[str] = field(default_factory=list)
+    """The files and folders that `below` left out because their names start with a dot."""
 
 
 def below(folder: str) -> Found:
@@ -47,13 +49,15 @@ def below(folder: str) -> Found:
             if this in above:
                 continue
             with os.scandir(place) as entries:
-                names = [entry.name for entry in entries if not entry.name.startswith(".")]
+                names = [entry.name for entry in entries]
         except OSError as fault:
             found.faults.append(fault)
             continue
         for name in names:
             path = os.path.join(place, name)
-            if os.path.isdir(path):
+            if name.startswith("."):
+                found.hidden.append(path)
+            elif os.path.isdir(path):
                 ahead.append((path, above | {this}))
             else:
                 _add(path, found)
