@@ -42,7 +42,7 @@ def test_notifications_of_derived_streams_last_30_days(opened, has_archive, monk
             for days, left in ((29, 5), (2, 0)):
                 clock.move(timedelta(days=days))
                 await service.tidy()
-                assert sum(each.stream == "paid" for each in service.notifications(subscription_id="reader")) == left
+                assert sum(each.document is None for each in service.notifications(subscription_id="reader")) == left
                 assert ("the endpoint e had not received" in caplog.text) == (not left)
             assert sum(each.stream == "archive" for each in service.notifications()) == has_archive
 
@@ -131,11 +131,11 @@ def test_a_browser_that_reconnects_is_told_to_try_again(service, monkeypatch):
 
 
 @pytest.mark.slow
-def test_an_area_gets_a_warning_where_the_database_matches_without_it(tmp_path, database):
+def test_an_area_gets_a_warning_where_the_database_cannot_compare_it(tmp_path, database):
     service = make(tmp_path, store=database, streams={"alerts": {"profile": "cap"}})
     fields = {"query": "/*", "stream": "alerts", "area": {"type": "Point", "coordinates": [8, 50]}}
     with client_of(service) as client:
-        assert "ignores its area" not in client.put("/v1/subscriptions/near", json=fields).text
+        assert "compare areas" not in client.put("/v1/subscriptions/near", json=fields).text
         install(service.store)
-        assert "ignores its area" in client.put("/v1/subscriptions/near", json=fields).json()["warnings"][-1]
-        assert "ignores its area" not in client.put("/v1/subscriptions/all", json={"query": "/*"}).text
+        assert "compare areas" in client.put("/v1/subscriptions/near", json=fields).json()["warnings"][-1]
+        assert "compare areas" not in client.put("/v1/subscriptions/all", json={"query": "/*"}).text

@@ -55,6 +55,6 @@ INSTALLATION = Component(
         "xpath_answer",
         "xpath_number",
     ],
-    triggers=["publish_document"],
+    triggers=["publish_document", "sardonyx_payload_updated"],
 )
 """What `sardonyx.relational.install` creates. The service looks for it too, without needing that package."""

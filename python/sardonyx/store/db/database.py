@@ -217,17 +217,17 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
     """The subscriptions that in-database matching cannot decide, with the reasons; of all, or of the one with this id.
 
     These are transformations, and filters beyond XPath 1.0 whose conditions are not enough, as of the last
-    `sardonyx.relational.update`; and subscriptions with an area, which it ignores. Empty unless in-database matching
-    is installed. Thread-safe.
+    `sardonyx.relational.update`; and subscriptions with an area. Empty unless in-database matching is installed.
+    Thread-safe.
     """
     if database.engine.dialect.name != "postgresql":
         return []
     asked = sa.text(
         "SELECT s.subscription_id, s.language FROM verification AS v JOIN subscription AS s ON s.number = v.number "
-        f"WHERE v.xpath IS NULL {'' if subscription_id is None else 'AND s.subscription_id = :id'} ORDER BY 1"
+        f"WHERE v.xpath IS NULL {'' if subscription_id is None else 'AND s.subscription_id = :id'}"
     )
     known = tables.subscription.c
-    with_area = sa.select(known.subscription_id).where(known.area.is_not(None)).order_by(known.subscription_id)
+    with_area = sa.select(known.subscription_id).where(known.area.is_not(None))
     if subscription_id is not None:
         with_area = with_area.where(known.subscription_id == subscription_id)
     with database.reading() as connection:
@@ -235,17 +235,14 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
             return []
         rows = connection.execute(asked, {"id": subscription_id}).all()
         located = connection.scalars(with_area).all()
-    anywhere = (
-        "in-database matching ignores its area, and notifies it of documents inserted by SQL wherever they apply; "
-        "publish documents with areas through the service"
-    )
+    reasons = dict.fromkeys(located, "only the service can compare areas") | {
+        name: _BEYOND[kind] for name, kind in rows
+    }
     outcome = "where a document inserted by SQL may satisfy it, that is a dead letter"
     return [
-        DeadLetter(
-            "unsupported", f"in-database matching cannot decide it, because {_BEYOND[kind]}: {outcome}", None, name
-        )
-        for name, kind in rows
-    ] + [DeadLetter("unsupported", anywhere, None, name) for name in located]
+        DeadLetter("unsupported", f"in-database matching cannot decide it, because {reason}: {outcome}", None, name)
+        for name, reason in sorted(reasons.items())
+    ]
 
 
 def _is_installed(database: Database, connection: sa.Connection) -> bool:
