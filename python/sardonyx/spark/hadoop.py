@@ -11,7 +11,9 @@ from pyspark.sql import SparkSession
 from sardonyx.system.storage.hadoop import HadoopFileSystem
 from sardonyx.system.storage.remote import child
 
-__all__ = ["HadoopPath"]
+__all__ = ["HadoopPath", "escaped", "is_glob"]
+
+_GLOB_SIGNS = "\\*?[]{}"
 
 
 class HadoopPath:
@@ -32,6 +34,10 @@ class HadoopPath:
         """Whether it is on the local file system, which includes mounts."""
         return str(self).startswith("file:")
 
+    def exists(self) -> bool:
+        """Whether there is a file or directory of exactly this name."""
+        return bool(self._system.exists(self._path))
+
     def names(self) -> list[str]:
         """The entries of the directory; none if it does not exist."""
         return [entry.name for entry in self._files.entries(str(self))]
@@ -42,10 +48,10 @@ class HadoopPath:
 
     def matching(self, pattern: str) -> list[str]:
         """What matches a glob pattern, as paths for a reader. Given the pattern itself, Spark logs a stack trace."""
-        return [_escaped(status.getPath().toString()) for status in self._statuses(pattern) or ()]
+        return [escaped(status.getPath().toString()) for status in self._statuses(pattern) or ()]
 
     def _statuses(self, pattern: str) -> Any:
-        return self._system.globStatus(self._make(f"{_escaped(str(self))}/{pattern}"))
+        return self._system.globStatus(self._make(f"{escaped(str(self))}/{pattern}"))
 
     def read(self, name: str) -> bytes | None:
         """The content of a small file; `None` if there is none."""
@@ -72,6 +78,11 @@ class HadoopPath:
             raise OSError(f"cannot rename {source} to {target}")
 
 
-def _escaped(path: str) -> str:
+def is_glob(path: str) -> bool:
+    """Whether Spark takes a path for a glob pattern."""
+    return any(sign in _GLOB_SIGNS for sign in path)
+
+
+def escaped(path: str) -> str:
     """A glob pattern that matches only this path."""
-    return "".join(f"\\{sign}" if sign in "\\*?[]{}" else sign for sign in path)
+    return "".join(f"\\{sign}" if sign in _GLOB_SIGNS else sign for sign in path)

@@ -53,6 +53,7 @@ def match_each_batch(
     notification_ids: IdRule | None = None,
     joins_on: JoinsOn | None = None,
     arrival: str | Column | datetime | None = None,
+    allow_empty_subscriptions: bool = False,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -70,11 +71,11 @@ def match_each_batch(
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters are those of
     `matcher` and `Matcher`.
 
-    If the subscription source is unreadable, the previous subscriptions stay active. The logger `sardonyx` reports
-    that, and subscriptions that are refused. Raises `SettingsError`, and in the first batch the errors of reading
-    subscriptions. That batch also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another
-    query, or lacks the pins or join state of earlier batches; `allow_state_loss` continues without those. Use the
-    function for one query at a time.
+    If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
+    active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, and subscriptions
+    that are refused. Raises `SettingsError`, and in the first batch the errors of reading subscriptions. That batch
+    also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another query, or lacks the pins or
+    join state of earlier batches; `allow_state_loss` continues without those. Use the function for one query at a time.
 
         write = lambda matched, batch_id: matched.write.mode("overwrite").parquet(f"results/batch={batch_id}")
         each = match_each_batch("subscriptions.yaml", "state", write, payload="payload", document_id="id")
@@ -100,6 +101,7 @@ def match_each_batch(
         notification_ids=notification_ids,
         joins_on=joins_on,
         arrival=arrival,
+        allow_empty_subscriptions=allow_empty_subscriptions,
     )
     each.checkpoint.mark_new()
     return each
@@ -123,6 +125,7 @@ class EachBatch:
         spark: SparkSession | None = None,
         joins_on: JoinsOn | None = None,
         arrival: str | Column | datetime | None = None,
+        allow_empty_subscriptions: bool = False,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -134,7 +137,7 @@ class EachBatch:
         """Where pins and join state are kept."""
         self._home = self.checkpoint.folder
         self._followed = FollowedSubscriptions(
-            subscriptions, self._home / "sardonyx-index", limits, dtd, defaults, spark
+            subscriptions, self._home / "sardonyx-index", limits, dtd, defaults, spark, allow_empty_subscriptions
         )
         self._handle = handle
         self._columns = columns

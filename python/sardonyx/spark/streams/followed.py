@@ -2,25 +2,43 @@
 
 In a directory of published generations, the publisher moves the pointer. Any other source is polled before each batch
 and, if it has changed, indexed and published into a directory of the stream's own.
+
+A batch that is matched against half of the subscriptions loses notifications for good. So a change that removes
+subscriptions is taken up only when its writer seems to have finished.
 """
 
 from __future__ import annotations
 
+import logging
 import os
+import time
 from dataclasses import asdict
 from typing import Any
 
+import pyarrow as pa
+import pyarrow.compute as pc
+
 from sardonyx import _core
-from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError
+from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings, Limits
 from sardonyx.spark.column.population import Population, local_dtd
-from sardonyx.spark.subscriptions import Source, open_source
+from sardonyx.spark.subscriptions import Built, Source, open_source
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage import Folder, Location, open_folder
 
 __all__ = ["FollowedSubscriptions"]
+
+REMOVAL_SETTLED_S = 5.0
+"""How long a source that has lost subscriptions must stay as it is, before a batch goes on without them."""
+
+_ALLOW_EMPTY = "set allow_empty_subscriptions (--allow-empty-subscriptions)"
+_LOG = logging.getLogger("sardonyx")
+
+
+class _UnfinishedError(SubscriptionFileError):
+    """The source can be read, but its writer has not finished."""
 
 
 class FollowedSubscriptions:
@@ -34,14 +52,17 @@ class FollowedSubscriptions:
         dtd: str | os.PathLike[str] | None = None,
         defaults: Defaults | None = None,
         spark: Any = None,
+        allow_empty: bool = False,
     ) -> None:
         """`path` is what `open_source` takes. Its indexes go to `own_directory`, unless it has published generations.
 
+        `allow_empty` takes up a source or a file that has lost all its subscriptions.
         Raises what `open_source` raises, and `SettingsError` for a `dtd` beside published generations.
         """
         source = self._source = open_source(path, spark)
         self._settings = BrokerSettings(limits=limits, dtd=local_dtd(dtd, spark))
         self._defaults = defaults
+        self._allow_empty = allow_empty
         self._taken: tuple[object, Population] | None = None
         """The source's version that was last published."""
         self.owned = isinstance(source, Source)
@@ -54,8 +75,8 @@ class FollowedSubscriptions:
     def refresh(self) -> tuple[Population, str | None]:
         """Take up a change, if there is one; returns what is current, and why a change could not be taken up.
 
-        Subscriptions that cannot be read as a whole (half written, deleted, unreachable) leave the former generation
-        in force. Raises the error where there is none yet.
+        Subscriptions that cannot be read as a whole (emptied, half written, deleted, unreachable) leave the former
+        generation in force. Raises the error where there is none yet.
         """
         if isinstance(self._source, Folder):
             return self._current(), None
@@ -68,7 +89,8 @@ class FollowedSubscriptions:
         except (SardonyxError, OSError) as error:
             if not is_published(self.directory):
                 raise
-            return self._current(), f"subscriptions unchanged, for {self._source.name} cannot be read: {error}"
+            why = error if isinstance(error, _UnfinishedError) else f"{self._source.name} cannot be read: {error}"
+            return self._current(), f"subscriptions unchanged, for {why}"
 
     def population(self, generation: Generation) -> Population:
         """A generation of `directory`, with what it had to refuse, published by this run or an earlier one."""
@@ -84,10 +106,44 @@ class FollowedSubscriptions:
         if digest is not None and self._is_current(digest):
             return version, self._current()
         built = source.build(self._settings, self._defaults)
+        if not source.is_store and (finished := self._finished(source, built)) is not built:
+            built, digest = finished, None  # the digest is that of an earlier version
         generation = publish_generation(built.broker, self.directory, source_digest=digest)
         report = {"refused": [asdict(letter) for letter in built.refused], "warnings": built.warnings}
         self.directory.write_json(_report(generation), report)
         return built.version, Population(generation, built.refused, built.warnings)
+
+    def _finished(self, source: Source, built: Built) -> Built:
+        """What was built, or a later version; raises `_UnfinishedError` rather than drop subscriptions by accident."""
+        if not is_published(self.directory):
+            if built.writer is not None and not len(built.broker):
+                raise _UnfinishedError(f"{source.name} is empty, and {built.writer}")
+            return built
+        previous = current(self.directory)
+        removed = self._checked_removals(source, built, previous)
+        if removed and built.quiet_s < REMOVAL_SETTLED_S:
+            time.sleep(REMOVAL_SETTLED_S - built.quiet_s)
+            if source.poll() != built.version:
+                built, before = source.build(self._settings, self._defaults), removed
+                removed = self._checked_removals(source, built, previous)
+                if 0 < removed < before:
+                    raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and is still being filled")
+        if 2 * removed > previous.subscriptions:
+            _LOG.warning("%s no longer has %s of its %s subscriptions", source.name, removed, previous.subscriptions)
+        return built
+
+    def _checked_removals(self, source: Source, built: Built, previous: Generation) -> int:
+        """How many of the previous subscriptions are missing; raises `_UnfinishedError` on any sign of a writer."""
+        if not (removed := _removed(previous, built)):
+            return 0
+        if built.writer is not None:
+            raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and {built.writer}")
+        if not self._allow_empty and not len(built.broker):
+            found = f"no valid subscription (the first refused: {built.refused[0]})" if built.refused else "none"
+            raise _UnfinishedError(f"{source.name} now has {found}; if that is intended, {_ALLOW_EMPTY}")
+        if not self._allow_empty and built.empty_file is not None:
+            raise _UnfinishedError(f"{built.empty_file} is empty; if that is intended, delete it, or {_ALLOW_EMPTY}")
+        return removed
 
     def _is_current(self, digest: str) -> bool:
         """Whether the current generation has this digest, its report, and a format that this version reads."""
@@ -98,6 +154,15 @@ class FollowedSubscriptions:
         except IndexFormatError:
             return False
         return _report(generation) in self.directory.names()
+
+
+def _removed(previous: Generation, built: Built) -> int:
+    """How many subscriptions of a generation are not among the built ones."""
+    try:
+        before = pa.array(_core.Index.load(previous.path, verify=False).ids())
+    except (IndexFormatError, OSError):  # saved by another version, or damaged
+        return max(0, previous.subscriptions - len(built.broker))
+    return len(before) - int(pc.is_in(before, pa.array(built.broker.index.ids())).true_count)
 
 
 def _report(generation: Generation) -> str:

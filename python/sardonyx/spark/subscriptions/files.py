@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -12,7 +13,7 @@ from sardonyx.broker import load_index, open_broker
 from sardonyx.errors import SardonyxError, SubscriptionFileError
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.settings import BrokerSettings
-from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.spark.subscriptions.source import Built, Source, writer_in
 from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.readers import reader_for
 from sardonyx.subscriptions.sources import files_of
@@ -87,7 +88,15 @@ class FileSource(Source):
             replace(each, message=self._located(each.message), source=each.source and self._located(each.source))
             for each in report.refused
         )
-        return Built(self._version, broker, refused, tuple(map(self._located, report.warnings)))
+        built = Built(self._version, broker, refused, tuple(map(self._located, report.warnings)))
+        statuses = {file: file.stat() for file in files_of(self._path)[0]}
+        changes = [status.st_ctime for status in statuses.values()]
+        if self._path.is_dir():
+            # Deleting a file changes only its folder.
+            changes += [folder.stat().st_ctime for folder in {self._path, *(file.parent for file in statuses)}]
+            empty = next((self._located(str(file)) for file, status in statuses.items() if not status.st_size), None)
+            built = built._replace(writer=writer_in(self.name, os.listdir(self._path)), empty_file=empty)
+        return built._replace(quiet_s=max(0.0, time.time() - max(changes)))
 
     def _located(self, message: str) -> str:
         """Name the original instead of its mirror."""

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import math
+import re
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from sardonyx.broker import Broker
@@ -10,7 +13,9 @@ from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
 
-__all__ = ["Built", "Source"]
+__all__ = ["Built", "Source", "writer_in"]
+
+_IN_PROGRESS = re.compile(r"_temporary|\.spark-staging-.*|\.hive-staging.*|.*\._COPYING_")
 
 
 class Built(NamedTuple):
@@ -20,6 +25,18 @@ class Built(NamedTuple):
     broker: Broker
     refused: tuple[DeadLetter, ...] = ()
     warnings: tuple[str, ...] = ()
+    quiet_s: float = math.inf
+    """How long the source is known to be unchanged; infinite if its readers never see a part of a change."""
+    writer: str | None = None
+    """A sign that another program is writing the source, with the remedy in case that is wrong."""
+    empty_file: str | None = None
+    """A file without a byte in a folder of subscriptions, as a shell's redirection leaves it at first."""
+
+
+def writer_in(folder: str, names: Iterable[str]) -> str | None:
+    """`Built.writer` for the names in a folder, among which Hadoop's writers stage their files."""
+    name = next(filter(_IN_PROGRESS.fullmatch, sorted(names)), None)
+    return name and f"a job is writing {folder}; if none is, delete {name} there"
 
 
 class Source(ABC):
@@ -27,6 +44,8 @@ class Source(ABC):
 
     name: str
     """For messages; without credentials."""
+    is_store = False
+    """Whether subscriptions change only by `register` and `unregister`, so that an empty source is no accident."""
 
     @abstractmethod
     def poll(self) -> object:

@@ -17,6 +17,8 @@ __all__ = ["StoreSource"]
 class StoreSource(Source):
     """Its version is the store's identity and version."""
 
+    is_store = True
+
     def __init__(self, given: Store | str) -> None:
         self._reader = StoreReader(given)
         self.name = self._reader.name

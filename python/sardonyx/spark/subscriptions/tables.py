@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
+from urllib.parse import unquote
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
@@ -12,14 +15,20 @@ from pyspark.sql import functions as sf
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.settings import BrokerSettings
+from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.portability import to_arrow
-from sardonyx.spark.subscriptions.source import Built, Source
+from sardonyx.spark.subscriptions.source import Built, Source, writer_in
 from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.system.locations import redacted
 from sardonyx.system.storage.hadoop import classic_session
 
 __all__ = ["FunctionSource", "TableSource", "registered"]
 
 _HASH = "sardonyx_row_hash"
+_TRANSACTIONAL = ("delta", "hudi", "iceberg")
+"""Formats whose readers see a change whole or not at all."""
+_BELOW_TABLE = re.compile(r"(?:/[^/]*=[^/]*)*/[^/]*$")
+"""The partitions and the name in the path of a table's file."""
 
 
 def registered(version: object, subscriptions: Any, settings: BrokerSettings, defaults: Defaults | None) -> Built:
@@ -69,8 +78,28 @@ class TableSource(Source):
             # Sorted, so that the same rows give the same index, however Spark scans them.
             rows = to_arrow(self._rows()).sort_by(_HASH)
             built = registered(sum(rows[_HASH].to_pylist()), rows.drop_columns(_HASH), settings, defaults)
-        empty = f"{self.name} is empty, so nothing matches; if it is being overwritten, replace it atomically instead"
-        return built if rows.num_rows else built._replace(warnings=(empty,))
+            details = self._details()
+            is_atomic = details.get("Provider", "").lower() in _TRANSACTIONAL
+            writer = None if is_atomic else self._writer(details.get("Location"))
+        warnings = (*built.warnings, *([] if rows.num_rows else [f"{self.name} is empty, so nothing matches"]))
+        warnings += () if writer is None else (f"{self.name} may be incomplete: {writer}",)
+        return built._replace(warnings=warnings, quiet_s=math.inf if is_atomic else 0.0, writer=writer)
+
+    def _details(self) -> dict[str, str]:
+        """What the catalog says of the table. The table's own columns come first, so they hide no entry."""
+        spark: SparkSession = self._spark or SparkSession.active()
+        return {row[0]: row[1] for row in spark.sql(f"DESCRIBE TABLE EXTENDED {self._table}").collect()}
+
+    def _writer(self, location: str | None) -> str | None:
+        """`Built.writer` for the folder of a table, or the folders of the tables behind a view."""
+        if self._spark is None:  # Spark Connect cannot list folders
+            return None
+        if location is not None and "/" in location:
+            folders = {location}
+        else:
+            folders = {unquote(_BELOW_TABLE.sub("", file)) for file in self._rows().inputFiles()}
+        found = (writer_in(redacted(folder), HadoopPath(self._spark, folder).names()) for folder in sorted(folders))
+        return next(filter(None, found), None)
 
     def _rows(self) -> DataFrame:
         spark: SparkSession = self._spark or SparkSession.active()

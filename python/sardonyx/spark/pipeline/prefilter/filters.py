@@ -27,6 +27,8 @@ _OF_SUBSCRIPTION = f"{WANTED}subscription "
 class NecessaryFilters(Source):
     """An index for `Index.route_batch`, with the targets `WANTED` and `ENVELOPE`. Only changes are read."""
 
+    is_store = True
+
     def __init__(self, url: str, profiles: Sequence[Profile]) -> None:
         """`profiles` are those that the service may read the documents with."""
         self._reader, self._profiles = StoreReader(url), profiles
