@@ -31,7 +31,10 @@ def check_source(path: str, is_stream: bool) -> None:
     local = _local(path)
     if local is None:
         return
-    wild = _WILDCARD.search(local)
+    # As in a pipeline, a name that exists is literal, whatever signs it has.
+    steps = local.split("/")
+    literal = next(filter(os.path.exists, ("/".join(steps[:count]) for count in range(len(steps), 0, -1))), "")
+    wild = _WILDCARD.search(local, len(literal))
     if wild is None:
         _need(os.path.exists(local), f"the source {path} does not exist")
         _need(_allows(local, os.R_OK), f"the source {path} cannot be read: permission denied")
@@ -39,9 +42,9 @@ def check_source(path: str, is_stream: bool) -> None:
     folder = os.path.dirname(local[: wild.start()]) or os.curdir
     _need(os.path.isdir(folder), f"the source {path} is a glob pattern below {folder}, which is not a folder")
     # Python knows no alternatives in braces.
-    _need(
-        is_stream or "{" in local or bool(glob.glob(local)), f"the source {path} is a glob pattern that matches no file"
-    )
+    pattern = local[len(literal) :]
+    has_match = is_stream or "{" in pattern or bool(glob.glob(glob.escape(literal) + pattern))
+    _need(has_match, f"the source {path} is a glob pattern that matches no file")
 
 
 def check_subscriptions(path: str) -> None:

@@ -108,6 +108,11 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     help="Continue although the checkpoint lacks its pins or join state, or is new or outdated for a Delta table.",
 )
 @click.option(
+    "--allow-empty-subscriptions",
+    is_flag=True,
+    help="For streams: take up subscriptions that have become empty, instead of keeping the previous ones.",
+)
+@click.option(
     "--joins-on",
     type=click.Choice(["driver", "executors"]),
     help="Where joins run. A stream continues as it began.  [default: executors; driver for a stream]",
@@ -190,7 +195,8 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
     for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
-    return settings | {name: True for name in ("allow_state_loss", "prefilter") if given.get(name)}
+    flags = ("allow_state_loss", "allow_empty_subscriptions", "prefilter")
+    return settings | {name: True for name in flags if given.get(name)}
 
 
 def read_yaml(path: Path) -> dict[str, Any]:

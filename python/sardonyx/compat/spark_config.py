@@ -48,6 +48,7 @@ class SourceConfig(_Config, frozen=True):
             raise SettingsError("source.record names the record element: needed for kind 'records', for no other")
         named = {"pathGlobFilter": self.glob, "maxFilesPerTrigger": self.max_files_per_trigger}
         options = {name: str(value) for name, value in named.items() if value is not None}
+        options |= {"recursiveFileLookup": "true"} if self.kind == "jsonl" else {}
         kind = _FORMATS.get(self.kind, self.kind)
         return SourceSettings(path=self.path, format=kind, options=options, record=self.record, stream=self.stream)
 

@@ -46,6 +46,7 @@ class _Run(Hooks):
         "coalesce(sum(octet_length(payload)), 0) payload_bytes",
         "min(unix_micros(timestamp)) oldest_timestamp_us",
     )
+    reads_empty_files = True
 
     def __init__(self, config: PipelineConfig, on_progress: Any = None, spark: SparkSession | None = None) -> None:
         self._config, self._on_progress = config, on_progress or (lambda _: None)

@@ -15,6 +15,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx.compat.spark_config import SourceConfig
 from sardonyx.spark.column.population import given_limits
+from sardonyx.spark.pipeline.location import ANY_FILE_AGE, source_files
 from sardonyx.spark.pipeline.reading import _below, source_documents
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.system.locations import uri_scheme
@@ -56,6 +57,10 @@ def _located(source: SourceConfig) -> str:
     return source.path if uri_scheme(source.path) else os.path.abspath(source.path)
 
 
+def _root(spark: SparkSession, source: SourceConfig) -> str:
+    return source_files(spark, source.settings()).root or ""
+
+
 def _relative(name: Column, source: SourceConfig) -> Column:
     """Ids were relative also below a path with escaped wildcards, where today's are absolute."""
     root = re.sub(r"\\(.)", r"\1", re.sub(r"/[^/]*(?<!\\)[*?\[{].*", "", _located(source)))
@@ -70,7 +75,7 @@ def _empty(spark: SparkSession, source: SourceConfig, uris: Iterable[str]) -> Da
     ]
     if not rows or source.kind not in ("files", "records"):
         return None
-    name = sf.concat(_below("document_id", _located(source)), sf.lit("#0" if source.record else ""))
+    name = sf.concat(_below("document_id", _root(spark, source)), sf.lit("#0" if source.record else ""))
     return spark.createDataFrame(rows, _COLUMNS.format("binary")).withColumn("document_id", _relative(name, source))
 
 
@@ -84,7 +89,7 @@ def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Co
         error = sf.expr("to_json(error)" if "error" in files.columns else "string(null)")
         name = _relative(sf.col("document_id"), source)
         return files.withColumns({"document_id": name, "source_error": error}).drop("error")
-    reader: Any = (spark.readStream if streaming else spark.read).options(**today.options)
+    reader: Any = (spark.readStream if streaming else spark.read).options(**ANY_FILE_AGE, **today.options)
     stream = sf.coalesce(sf.col("stream").cast("string"), sf.lit(source.stream))
     if source.kind == "parquet":
         try:
@@ -92,12 +97,10 @@ def _documents(spark: SparkSession, source: SourceConfig, limits: Any, dated: Co
         except AnalysisException:  # no file yet
             rows = reader.schema(_COLUMNS.format("binary")).parquet(path)
         return rows.withColumn("stream", stream if "stream" in rows.columns else sf.lit(source.stream).cast("string"))
-    lines = reader.json(
-        path, _COLUMNS.format("string"), columnNameOfCorruptRecord="source_error", recursiveFileLookup=True
-    )
+    lines = reader.json(path, _COLUMNS.format("string"), columnNameOfCorruptRecord="source_error")
     lines = lines.withColumn("file", sf.expr("url_decode(replace(_metadata.file_path, '+', '%2B'))"))
     unnamed = sf.concat(
-        _below("file", path), sf.expr("'#' || left(sha2(coalesce(source_error, payload, ''), 256), 16)")
+        _below("file", _root(spark, source)), sf.expr("'#' || left(sha2(coalesce(source_error, payload, ''), 256), 16)")
     )
     of_file = sf.when(stream.isin(*dated), None).otherwise(sf.col("_metadata.file_modification_time"))
     return lines.select(

@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
@@ -24,7 +25,8 @@ _logger = logging.getLogger("sardonyx")
 def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFrame:
     """Apply `Profile.documents` to the columns `document_id` and `payload`; all others are repeated."""
     # As plain data: executors need not have the profile's folder.
-    return documents.mapInArrow(partial(_unwrap, profile.model_dump(), limits.model_dump()), documents.schema)
+    unwrap = partial(_unwrap, profile.model_dump(), limits.model_dump())
+    return documents.mapInArrow(logging_on_driver(unwrap, documents.sparkSession), documents.schema)
 
 
 def _unwrap(

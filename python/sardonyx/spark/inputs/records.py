@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import pyarrow as pa
 import pyarrow.compute as pc
 from py4j.protocol import Py4JError
+from pyspark import Accumulator
 from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, LongType, StringType, StructField, StructType
 
@@ -24,6 +25,7 @@ from sardonyx.inputs.documents import FileReader, Item
 from sardonyx.inputs.entities import Entities
 from sardonyx.inputs.streams import unreadable
 from sardonyx.settings import Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
 from sardonyx.spark.portability import is_connect
@@ -60,7 +62,8 @@ def record_rows(
 
     The rows have the columns of their file, and `record` (the number in the file or member, from 0), `payload` (binary)
     and `error`. The `path` of a member ends with `!/` and its path in the archive. A record that cannot be extracted
-    has an error and no payload. An error between records ends its file or member with one such row.
+    has an error and no payload. An error between records ends its file or member with one such row. The driver's
+    logger `sardonyx` names files without records and members that are not XML; on Spark Connect, the executors' does.
 
         files = spark.read.format("binaryFile").load("dumps").select("path")
         record_rows(files, "article").select("path", "record", "payload")
@@ -84,7 +87,9 @@ def document_rows(
     fields = [StructField(field.name, field.dataType, True, field.metadata) for field in files.schema.fields]
     fields += [StructField("record", LongType()), StructField("payload", BinaryType()), StructField("error", REASON)]
     fields += [] if task.suffix is None else [StructField(task.suffix, StringType())]
-    return (files if chunks is None else chunks).mapInArrow(task, StructType(fields))
+    return (files if chunks is None else chunks).mapInArrow(
+        logging_on_driver(task, files.sparkSession), StructType(fields)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +106,8 @@ class SplitTask:
     """A column to add for `Item.suffix`; `path` then stays as it is."""
     waits: bool = True
     """Whether to wait for local files that are still being written."""
+    opened: Accumulator[Any] | None = None
+    """Gets the path of each file, and the modification time in milliseconds of one that was waited for."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
@@ -124,15 +131,20 @@ class SplitTask:
 
     def _items(self, reader: FileReader, file: ListedFile) -> Iterable[Item]:
         path = file.files[self.path][file.row].as_py()
+        self._note_opened(path, None)
         if file.error is not None:
             return [reader.failure(unreadable(file.error))]
         return self._local_items(reader, path) if file.content is None else reader.items(file.content, path)
+
+    def _note_opened(self, path: str, modified_ms: int | None) -> None:
+        if self.opened is not None:
+            self.opened.add([(path, modified_ms)])
 
     def _local_items(self, reader: FileReader, path: str) -> Iterator[Item]:
         try:
             path = _local(path)
             if self.waits:
-                wait_for_writer(path)
+                self._note_opened(path, wait_for_writer(path).st_mtime_ns // 10**6)
             file = open(path, "rb")  # noqa: SIM115
         except (OSError, ValueError) as error:  # a path can be no path at all
             if self.record is None and isinstance(error, OSError) and not _is_about_file(error, path):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
-import os
 import re
 from typing import Any
 
@@ -15,13 +13,14 @@ from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
-from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
+from sardonyx.spark.inputs.listing import without_authority
 from sardonyx.spark.inputs.records import document_rows
+from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.skipped import OpenedFiles
 from sardonyx.spark.portability import in_session, try_timestamp
-from sardonyx.system.locations import uri_scheme
 
 __all__ = ["source_documents"]
 
@@ -37,44 +36,37 @@ _SQL_SETTINGS = {
 }
 """How the source and its SQL expressions are interpreted, unless `PipelineSettings.spark` says otherwise."""
 
-_WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
-"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
 
-
-def source_documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
+def source_documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None = None) -> DataFrame:
     """`document_id`, `payload`, `stream` and `timestamp` of each document; a stream if there is a checkpoint.
 
-    Files also have `error`, the reason for a missing payload. Raises `SettingsError`, and Spark's errors.
+    Files also have `error`, the reason for a missing payload, and their tasks report to `opened`. Raises
+    `SettingsError`, and Spark's errors.
     """
     # Spark binds these settings when it analyses a plan. So a private copy of the session analyses it, and the caller's
     # session, unchanged, runs it: the query is among its `streams`, and its listeners see it.
     private = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
     for name, value in _SQL_SETTINGS.items():
         private.conf.set(name, settings.spark.get(name, value))
-    return in_session(spark, _documents(private, settings))
+    return in_session(spark, _documents(private, settings, opened))
 
 
-def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
+def _documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None) -> DataFrame:
     source, streaming = settings.source, settings.checkpoint is not None
-    path = source.path if source.path is None or uri_scheme(source.path) else os.path.abspath(source.path)
-    is_files, location = source.format == "binaryFile", path or source.options.get("path")
-    is_local = is_files and (location is None or HadoopPath(spark, location, source.options).is_local)
+    path, root, options, is_local = source_files(spark, source)
+    is_files = source.format == "binaryFile"
     reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
     if source.columns is not None:
         reader = reader.schema(source.columns)
-    if is_files:
-        reader = reader.options(recursiveFileLookup="true", **(_WITHOUT_CHECKSUMS if is_local else {}))
-    if source.format == "kafka":  # Spark's default includes aborted records
-        reader = reader.option("kafka.isolation.level", "read_committed")
-    found: DataFrame = reader.options(**source.options).load(*([] if path is None else [path]))
+    found: DataFrame = reader.options(**options).load(*([] if path is None else [path]))
     for name in ("payload", "document_id"):
         column = getattr(source, name)
         if column == name and column not in found.columns and not is_files:
             there = ", ".join(found.columns)
             raise SettingsError(f"source.{name} has to be given: the source has no column {name!r}, but {there}")
     document_id = sf.expr(source.document_id)
-    if is_files and source.document_id == "document_id" and path is not None:
-        document_id = _below("path", path)
+    if is_files and source.document_id == "document_id" and root is not None:
+        document_id = _below("path", root)
     columns = {
         "document_id": document_id.cast("string"),
         "payload": sf.expr(source.payload),
@@ -82,27 +74,33 @@ def _documents(spark: SparkSession, settings: PipelineSettings) -> DataFrame:
         "timestamp": sf.expr(source.timestamp or "null"),
     }
     if source.record is not None:
-        found = _unpacked(found.select("path", "modificationTime"), settings, is_local)
+        found = _unpacked(found.select("path", "modificationTime"), settings, is_local, opened)
         columns["document_id"] = sf.concat(columns["document_id"], "suffix")
         documents = _select(found, **columns | {"payload": sf.col("payload"), "error": sf.col("error")})
-    elif is_files and source.payload == "content":
+    elif source.is_read_by_tasks:
         about = {name: column for name, column in columns.items() if name != "payload"}
-        found = _unpacked(_select(found, **about, path=sf.col("path")), settings, is_local)
+        found = _unpacked(_select(found, **about, path=sf.col("path")), settings, is_local, opened)
         documents = found.withColumn("document_id", sf.concat("document_id", "suffix")).select(*columns, "error")
     else:
         documents = _select(found, **columns)
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
-    return _in_session_zone(documents) if source.timestamp else documents
+    documents = _in_session_zone(documents) if source.timestamp else documents
+    if (declared := settings.joins.timestamps) and source.is_of_transport("timestamp") and not settings.prefilter:
+        # Joins evaluate a stream's XPath only for documents without a timestamp.
+        own_time = sf.when(sf.col("stream").isin(*declared), None).otherwise(sf.col("timestamp"))
+        documents = documents.withColumn("timestamp", own_time)
+    return documents
 
 
-def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool) -> DataFrame:
+def _unpacked(files: DataFrame, settings: PipelineSettings, is_local: bool, opened: OpenedFiles | None) -> DataFrame:
     """A row for each file, member or record. Files are streamed, so their size does not matter."""
     source = settings.source
     reader = FileReader.of(source.record, local_dtd(settings.dtd, files.sparkSession), settings.limits)
     chunks = None if is_local else chunk_rows(files, "path", source.options)
     waits = files.isStreaming or source.record is not None
-    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=waits)
+    accumulator = None if opened is None else opened.accumulator
+    return document_rows(files, reader, chunks=chunks, suffix="suffix", waits=waits, opened=accumulator)
 
 
 def _in_session_zone(documents: DataFrame) -> DataFrame:
@@ -119,9 +117,7 @@ def _select(frame: DataFrame, **columns: Column) -> DataFrame:
 
 
 def _below(path: str, root: str) -> Column:
-    """The path of a file below the source's path (up to its first wildcard), or its name if it is that path."""
+    """The path of a file below `root`, or its name if it is that path."""
     authority = r"^(?:[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?)?"
-    steps = re.sub(authority, "", root).rstrip("/").split("/")
-    fixed = "/".join(itertools.takewhile(lambda step: not re.search(r"(?<!\\)[*?\[{]", step), steps))
-    inner = sf.regexp_replace(path, f"{authority}{re.escape(fixed)}(?:/+|$)", "")
+    inner = sf.regexp_replace(path, f"{authority}{re.escape(without_authority(root))}(?:/+|$)", "")
     return sf.when(inner == "", sf.element_at(sf.split(path, "/"), -1)).otherwise(inner)

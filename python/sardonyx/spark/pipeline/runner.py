@@ -29,8 +29,10 @@ from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, JoinAdvice, lossy_options
 from sardonyx.spark.pipeline.reading import source_documents
-from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.pipeline.skipped import OpenedFiles, SkippedFiles
 from sardonyx.spark.pipeline.writing import open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
@@ -84,6 +86,8 @@ class Hooks:
 
     metrics: tuple[str, ...] = ()
     """SQL aggregates over the documents, for `BatchReport.counts`."""
+    reads_empty_files = False
+    """Whether the documents include empty files, which Spark skips."""
 
     def batch(self, each: EachBatch, documents: DataFrame, batch_id: int) -> None:
         """Process a micro-batch."""
@@ -104,7 +108,7 @@ def run_pipeline(
 
     `on_batch` is called after each batch. `spark` is the session to use; by default it is `local_session`, which stays
     open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
-    it again, and it resumes from its checkpoint.
+    it again, and it resumes from its checkpoint. The logger `sardonyx` names the files that Spark skips.
 
     Raises `SettingsError` for a URI that Spark cannot open and for a stream's sink with another run's results,
     `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
@@ -113,21 +117,32 @@ def run_pipeline(
     _defaults(settings)  # refuses an unknown profile before the JVM starts
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
     session = spark or local_session(settings.cores, settings=state_store | settings.spark)
-    run_documents(source_documents(session, settings), settings, on_batch or (lambda _: None), Hooks())
+    opened = OpenedFiles(session) if settings.checkpoint is not None and settings.source.is_read_by_tasks else None
+    run_documents(source_documents(session, settings, opened), settings, on_batch or (lambda _: None), Hooks(), opened)
 
 
 def run_documents(
-    documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
+    documents: DataFrame,
+    settings: PipelineSettings,
+    on_batch: Callable[[BatchReport], None],
+    hooks: Hooks,
+    opened: OpenedFiles | None = None,
 ) -> None:
-    """Run a pipeline over documents with the columns of `source_documents`."""
+    """Run a pipeline over the result of `source_documents`, which was given `opened`."""
     prefilter = None
     if settings.prefilter:
         from sardonyx.spark.pipeline.prefilter.stage import Prefilter  # needs the extra `store`
 
         prefilter = Prefilter(settings)
     if settings.checkpoint is not None:
-        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks, prefilter)
-    elif prefilter is not None:
+        _run_stream(documents, settings, settings.checkpoint, on_batch, hooks, prefilter, opened)
+        return
+    spark = documents.sparkSession
+    for warning in lossy_options(spark, settings, is_new_stream=False):
+        _LOG.warning("%s", warning)
+    skipped = SkippedFiles(spark, settings.source, reports_empty=not hooks.reads_empty_files)
+    _interruptible(skipped.check, lambda: None, hooks.poll)
+    if prefilter is not None:
         _prefilter_once(documents, settings, on_batch, prefilter)
     else:
         _run_once(documents, settings, on_batch, hooks)
@@ -151,7 +166,7 @@ def _run_once(
     documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
 ) -> None:
     spark = documents.sparkSession
-    started, counts = time.monotonic(), Observation()
+    started, counts, advice = time.monotonic(), Observation(), JoinAdvice(settings)
     sink = open_sink(spark, settings, None)
     dtd, defaults = _index_dtd(settings, spark), _defaults(settings)
     population = prepare(settings.subscriptions, limits=settings.limits, dtd=dtd, defaults=defaults, spark=spark)
@@ -175,14 +190,16 @@ def _run_once(
                 arrival=settings.arrival,
             )
         )
-    results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
+    results = _observed_results(matched, joined, counts, hooks, advice)
 
     def write() -> None:
         sink.claim()
         sink.write(results, 0, matches)
+        if settings.sink.format not in FILE_FORMATS:  # a connector such as Kafka's may deliver no `Observation`
+            _ensure_observed(results, counts)
 
     _cancellable(spark, write, hooks.poll)
-    report = _report(0, matches, counts, joined, started, {})
+    report = _report(0, matches, counts, joined, started, {}, advice)
     hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
     _warn_if_empty(report, settings)
@@ -283,16 +300,17 @@ def _run_stream(
     on_batch: Callable[[BatchReport], None],
     hooks: Hooks,
     prefilter: Prefilter | None,
+    opened: OpenedFiles | None,
 ) -> None:
-    started, busy = time.monotonic(), threading.Lock()
+    started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
-        results = result_rows(matched.observe(counts, *match_counts(), *map(sf.expr, hooks.metrics)), joined)
+        results = _observed_results(matched, joined, counts, hooks, advice)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
-        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats))
+        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice)
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
         each.checkpoint.record_written(batch_id, report.counts["documents"])
@@ -313,16 +331,31 @@ def _run_stream(
     else:
         columns, dtd = ("payload", "document_id", "stream", "timestamp"), _index_dtd(settings, spark)
         options = (settings.joins, settings.limits, dtd, settings.allow_state_loss, _defaults(settings))
-        more = (settings.notification_ids, spark, settings.joins_on, settings.arrival)
+        more = (
+            settings.notification_ids,
+            spark,
+            settings.joins_on,
+            settings.arrival,
+            settings.allow_empty_subscriptions,
+        )
         each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more)
     each.checkpoint.check_start()
     _keep_purpose(each.checkpoint, prefilter is not None)
     if prefilter is None:
         sink = open_sink(spark, settings, each.checkpoint)
+    for warning in lossy_options(spark, settings, is_new_stream=each.checkpoint.logs.last_planned() < 0):
+        _LOG.warning("%s", warning)
+    skipped = SkippedFiles(spark, settings.source, each.checkpoint, opened, reports_empty=not hooks.reads_empty_files)
     writer = each.attach(documents).foreachBatch(match)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):
         trigger = {"processingTime": f"{round(settings.trigger * 1000)} milliseconds"}
+
+    def watch() -> None:
+        """Wait for the end of the query. A skipped file starts no batch, so the checks follow the clock."""
+        while not query.awaitTermination(1):
+            skipped.check_if_due()
+        skipped.check(only_if_quick=settings.trigger != "available_now")
 
     def stop() -> None:
         """Let a batch in flight end, unless Ctrl-C comes again: then the next run repeats it."""
@@ -335,12 +368,20 @@ def _run_stream(
     for attempts_left in reversed(range(START_ATTEMPTS)):
         query = writer.trigger(**trigger).start()
         try:
-            _interruptible(query.awaitTermination, stop, hooks.poll)
+            _interruptible(watch, stop, hooks.poll)
             return
         except StreamingQueryException as error:
             if not attempts_left or each.matcher is not None or "failed to connect back" not in str(error):
                 raise
             _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
+
+
+def _observed_results(
+    matched: DataFrame, joined: DataFrame | None, counts: Observation, hooks: Hooks, advice: JoinAdvice
+) -> DataFrame:
+    """`result_rows`, whose evaluation fills `counts`."""
+    metrics = [*match_counts(), *map(sf.expr, hooks.metrics), *([] if joined is None else advice.metrics())]
+    return result_rows(matched.observe(counts, *metrics), joined)
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:
@@ -409,10 +450,13 @@ def _report(
     joined: DataFrame | None,
     started: float,
     joins: dict[str, Any],
+    advice: JoinAdvice,
 ) -> BatchReport:
     numbers = {**counts.get, "joined": 0}
     if joined is not None:
-        numbers["joined"], failed = joined.selectExpr("count_if(error IS NULL)", "count(error)").collect()[0]
+        totals = ("count_if(error IS NULL)", "count(error)", "count_if(error.kind = 'late_document')")
+        numbers["joined"], failed, late = joined.selectExpr(*totals).collect()[0]
+        advice.check(batch_id, numbers.pop(SHARED_TIMES, False), late)
         numbers |= {"join_dead_letters": failed} if failed else {}
     duration_s = time.monotonic() - started
     return BatchReport(batch_id, matches.generation.number, numbers, len(matches.refused), duration_s, joins)

@@ -85,7 +85,11 @@ class SourceSettings(Settings, frozen=True):
         default="document_id",
         description="The column with the document's id, or an SQL expression. For files: the path below `path`.",
     )
-    timestamp: str | None = Field(default=None, description="The event time, as a column or expression; for joins.")
+    timestamp: str | None = Field(
+        default=None,
+        description="The event time for joins, as a column or expression. Default: the XPath in `joins.timestamps`, "
+        "else the time of the file or Kafka record.",
+    )
     stream: str | None = Field(default=None, description="The name of the stream that all documents belong to.")
     stream_column: str | None = Field(
         default=None, description="The stream of each document, as a column or expression."
@@ -99,6 +103,11 @@ class SourceSettings(Settings, frozen=True):
             return given
         known = _COLUMNS.get(given.get("format") or "binaryFile", {})
         return {**known, **{name: value for name, value in given.items() if value is not None}}
+
+    @property
+    def is_read_by_tasks(self) -> bool:
+        """Whether Spark only lists the files, and Sardonyx's tasks open and unpack them."""
+        return self.record is not None or (self.format == "binaryFile" and self.payload == "content")
 
     def is_of_transport(self, name: Literal["document_id", "timestamp"]) -> bool:
         """Whether that column defaults to metadata of the file or Kafka record, which no publisher has set.
@@ -198,6 +207,11 @@ class PipelineSettings(Settings, frozen=True):
         default=False,
         description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "
         "or outdated checkpoint. Joins may miss pairs, and rows may be duplicated; no result is overwritten.",
+    )
+    allow_empty_subscriptions: bool = Field(
+        default=False,
+        description="Let a stream take up a file, folder or table that has lost all its subscriptions. By default the "
+        "previous ones stay in force, because a table is empty while it is overwritten.",
     )
     cores: int = Field(default=2, ge=1, description="Parallel tasks, if the pipeline starts a local session.")
     spark: dict[str, _Option] = Field(

@@ -31,6 +31,12 @@ _KAFKA_REQUEST_BYTES = 1024 * 1024
 _KAFKA_OVERHEAD_BYTES = 128
 _KAFKA_ID_CHARACTERS = 1024
 """What the dead letter for an oversized record keeps of each id."""
+_PARQUET_OPTIONS = {
+    "parquet.page.size.row.check.min": "1",
+    "parquet.page.size.row.check.max": "10",
+    "parquet.block.size": str(32 * 1024 * 1024),
+}
+"""By default, Parquet's writer looks at its memory only every 100 to 10,000 rows, and a result can have megabytes."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -83,6 +89,10 @@ def _check_delta_version(spark: SparkSession, settings: PipelineSettings, checkp
     checkpoint.renew_id()
 
 
+def _writer_options(sink: SinkSettings) -> dict[str, str]:
+    return (_PARQUET_OPTIONS if sink.format == "parquet" else {}) | sink.options
+
+
 def _file_system_options(sink: SinkSettings) -> dict[str, str]:
     return {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
 
@@ -121,7 +131,7 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
-        writer.format(sink.format).options(**sink.options).save(sink.path)
+        writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
         """Store what is known of a batch once its rows are written."""
@@ -184,7 +194,7 @@ class _BatchDirectories(Sink):
         if self._owner.by_outcome:
             # A single run replaces results that no replay would bring back, so they stay until `finish`.
             writer, name = outcome_rows(results, matcher.generation.number).write.partitionBy("outcome"), _STAGING
-        writer = writer.options(**self._settings.options).option("partitionOverwriteMode", "static")
+        writer = writer.options(**_writer_options(self._settings)).option("partitionOverwriteMode", "static")
         writer.save(f"{self._directory}/{name}", self._settings.format, "overwrite")
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:

@@ -3,11 +3,28 @@
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
+from urllib.parse import unquote, urlsplit
 
 from sardonyx.system.storage import Folder
 
-__all__ = ["SparkLogs"]
+__all__ = ["LoggedFile", "SparkLogs"]
+
+_FILE_LOG = re.compile(r"([0-9]+)(\.compact)?")
+
+
+class LoggedFile(NamedTuple):
+    """A file that a stream has assigned to a batch."""
+
+    path: str
+    """Without scheme and authority."""
+    modified_ms: int
+    """When Spark listed it."""
+    offset: int
+    """The number of its entry in the source's log."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +53,23 @@ class SparkLogs:
     def offsets(self, batch_id: int) -> bytes:
         """The lines for a batch: a version, metadata, and the end of each source. Empty if it is not logged."""
         return (self.folder / "offsets").read_plain(str(batch_id)) or b""
+
+    def file_offset(self) -> int:
+        """The last `LoggedFile.offset` of a committed batch, if the query's only source is files; -1 without one."""
+        batch_id = self.last_committed()
+        lines = self.offsets(batch_id).splitlines() if batch_id >= 0 else []
+        end = json.loads(lines[2]) if len(lines) > 2 and lines[2] != b"-" else -1
+        return int(end.get("logOffset", -1) if isinstance(end, dict) else end)
+
+    def files(self) -> Iterator[LoggedFile]:
+        """Every file that such a query has ever taken."""
+        log = self.folder / "sources" / "0"
+        names = sorted((int(found[1]), found[0]) for found in map(_FILE_LOG.fullmatch, log.plain_names()) if found)
+        # A compacted entry repeats all earlier ones.
+        first = max((number for number, name in names if name.endswith(".compact")), default=0)
+        for name in (name for number, name in names if number >= first):
+            for entry in map(json.loads, (log.read_plain(name) or b"").splitlines()[1:]):
+                yield LoggedFile(unquote(urlsplit(entry["path"]).path), entry["timestamp"], entry["batchId"])
 
     def _last(self, log: str) -> int:
         return max((int(name) for name in (self.folder / log).plain_names() if name.isdecimal()), default=-1)

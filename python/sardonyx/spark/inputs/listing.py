@@ -1,0 +1,63 @@
+"""Listing a source of files with the entries that Spark's own listing leaves out.
+
+The driver's JVM walks the folders (`FileListing.java`), because asking it for each file would take minutes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cache
+from importlib import resources
+from typing import Any, NamedTuple
+from urllib.parse import unquote
+
+from pyspark.sql import SparkSession
+
+from sardonyx.spark.hadoop import is_glob
+from sardonyx.system.storage.copies import TemporaryPath
+from sardonyx.system.storage.hadoop import HadoopFileSystem
+
+__all__ = ["Listed", "listing", "without_authority"]
+
+_AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
+
+
+class Listed(NamedTuple):
+    """An entry below a source."""
+
+    kind: str
+    """`file`; `hidden` or `hidden_folder` if Spark skips the name; `unreadable` if Hadoop cannot get its status."""
+    depth: int
+    """How many folders lie between the entry and the source, or what the source's glob pattern matches."""
+    size: int
+    modified_ms: int
+    path: str
+    """Absolute, without scheme and authority."""
+
+
+def listing(spark: SparkSession, source: str, options: Mapping[str, str]) -> Iterator[Listed]:
+    """The entries of a file, folder or glob pattern. Needs classic Spark; raises `OSError` and the JVM's errors."""
+    files, lines = HadoopFileSystem(spark, source, options), TemporaryPath.named("listing")
+    path = files.java.makeQualified(files.path(source))
+    _compiled(spark.sparkContext).write(files.java, path, is_glob(source), str(lines))
+    with open(lines, encoding="utf-8", newline="\n") as file:
+        for line in file:
+            kind, depth, size, modified_ms, encoded = line[:-1].split(" ", 4)
+            yield Listed(kind, int(depth), int(size), int(modified_ms), unquote(encoded))
+
+
+def without_authority(uri: str) -> str:
+    """A path of Hadoop in the form of `Listed.path`.
+
+    >>> without_authority("s3a://bucket/in/a b.xml"), without_authority("file:/in/a.xml")
+    ('/in/a b.xml', '/in/a.xml')
+    """
+    return uri[found.end() :] if (found := _AUTHORITY.match(uri)) else uri
+
+
+@cache
+def _compiled(context: Any) -> Any:
+    compiler = context._jvm.org.codehaus.janino.SimpleCompiler()
+    compiler.cook((resources.files(__package__) / "FileListing.java").read_text(encoding="utf-8"))
+    return compiler.getClassLoader().loadClass("sardonyx.FileListing").newInstance()

@@ -1,0 +1,101 @@
+"""Warnings about settings and data with which a pipeline runs, but misses notifications."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+
+from pyspark.sql import Column, SparkSession
+from pyspark.sql import functions as sf
+
+from sardonyx.spark.pipeline.location import FILE_SOURCES
+from sardonyx.spark.pipeline.settings import PipelineSettings
+
+__all__ = ["SHARED_TIMES", "JoinAdvice", "lossy_options"]
+
+SHARED_TIMES = "sardonyx_shared_times"
+"""The name of the metric of `JoinAdvice.metrics`."""
+
+_LOSSY_OPTIONS = {
+    ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
+    ("ignoreMissingFiles", "true"): "files that are deleted before they are read",
+    ("fileNameOnly", "true"): "a file with the name of an earlier one in another folder",
+    ("mode", "dropmalformed"): "malformed rows",
+    ("failOnDataLoss", "false"): "records that were deleted before they are read",
+    ("skipChangeCommits", "true"): "every commit that changes or deletes rows, with the rows that it adds",
+}
+_ALSO_OF_SESSION = ("ignoreCorruptFiles", "ignoreMissingFiles")
+_KAFKA_STARTS = ("startingoffsets", "startingtimestamp", "startingoffsetsbytimestamp")
+_LOG = logging.getLogger("sardonyx")
+
+
+def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_stream: bool) -> Iterator[str]:
+    """A message for each option that makes Spark skip documents, or that has no effect."""
+    source = settings.source
+    options = {name.lower(): value.lower() for name, value in source.options.items()}
+    for (name, value), lost in _LOSSY_OPTIONS.items():
+        where, given = f"the source option {name}", options.get(name.lower())
+        if given is None and name in _ALSO_OF_SESSION and source.format.lower() in (*FILE_SOURCES, "delta"):
+            where = f"the session's spark.sql.files.{name}"
+            given = str(spark.conf.get(f"spark.sql.files.{name}")).lower()
+        if given == value:
+            yield f"{where} is {value}, so Spark may skip {lost}, without a dead letter"
+    if is_new_stream and source.format == "kafka" and not options.keys() & _KAFKA_STARTS:
+        yield (
+            "this new stream starts at the end of its topics, and skips the records that they hold now. Set the source "
+            "option startingOffsets to earliest (with a new checkpoint) to read those, or to latest to confirm"
+        )
+    if "mode" in map(str.lower, settings.sink.options) and settings.sink.format in (*FILE_SOURCES, "delta"):
+        yield "the sink option mode has no effect: a stream appends, and sink.by_outcome lets a run replace its results"
+
+
+class JoinAdvice:
+    """Tells why the joins of a run miss pairs. Not thread-safe."""
+
+    def __init__(self, settings: PipelineSettings) -> None:
+        self._settings = settings
+        self._told: set[str] = set()
+
+    def metrics(self) -> list[Column]:
+        """What to observe of the documents of a batch that has joins, for `check`."""
+        source = self._settings.source
+        if source.format != "binaryFile" or not source.is_of_transport("timestamp"):
+            return []
+        # The margin is four standard errors of the estimate.
+        return [sf.expr("approx_count_distinct(timestamp) < 0.8 * count(timestamp)").alias(SHARED_TIMES)]
+
+    def check(self, batch_id: int, shares_times: bool, late_documents: int) -> None:
+        """Warn after a batch that had joins: of late documents each time, and of the settings once."""
+        source, declared = self._settings.source, self._settings.joins.timestamps or {}
+        if source.stream_column is None and source.stream not in declared:
+            if declared:
+                stream = "no stream" if source.stream is None else f"the stream {source.stream!r}"
+                self._tell_once(
+                    f"joins.timestamps is not used: it names {', '.join(map(repr, declared))}, but the documents have "
+                    f"{stream}. Set source.stream (--stream)"
+                )
+            if source.timestamp is None:
+                self._tell_once(
+                    "no timestamp is given: the documents of a batch get the same event time, now. "
+                    "Set source.timestamp or joins.timestamps"
+                )
+        if shares_times:
+            self._tell_once(
+                "documents share the modification time of their files as event time, so FOLLOWED BY finds no pair "
+                "among them, and every window holds them all. Name the XPath of their own time in joins.timestamps"
+            )
+        if late_documents:
+            order = ""
+            if source.format.lower() in FILE_SOURCES:
+                order = "Spark forms batches by the modification times of files, not by event time. "
+            late = "1 late document joins" if late_documents == 1 else f"{late_documents:,} late documents join"
+            _LOG.warning(
+                "batch %s: %s nothing (late_document). %sSet joins.lateness, now %s, to how far the documents are out "
+                "of order; a run without a checkpoint sorts them",
+                batch_id, late, order, self._settings.joins.lateness,
+            )  # fmt: skip
+
+    def _tell_once(self, message: str) -> None:
+        if message not in self._told:
+            self._told.add(message)
+            _LOG.warning("%s", message)

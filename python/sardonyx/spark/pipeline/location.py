@@ -1,0 +1,76 @@
+"""Where Spark looks for a pipeline's files, and the options with which it reads them."""
+
+from __future__ import annotations
+
+import os
+from typing import NamedTuple
+
+from pyspark.sql import SparkSession
+
+from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob
+from sardonyx.spark.pipeline.settings import SourceSettings
+from sardonyx.system.locations import uri_scheme
+
+__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "SourceFiles", "source_files"]
+
+FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
+"""The formats, in lower case, whose files Spark finds by listing folders."""
+
+ANY_FILE_AGE = {"maxFileAge": "36500000d"}
+"""By default, a stream ignores files that are seven days older than its newest one.
+
+Spark's log in the checkpoint keeps every file whatever its age, and a restart loads all of it. So an existing stream
+repeats nothing under this option, and takes up the files that it has ignored.
+"""
+
+_WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
+"""Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
+
+
+class SourceFiles(NamedTuple):
+    """A source as Spark's reader takes it."""
+
+    path: str | None
+    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern."""
+    root: str | None
+    """The part of the path before its first wildcard, to which the ids of documents are relative."""
+    options: dict[str, str]
+    is_local: bool
+    """Whether the source is of the format `binaryFile` and on the local file system."""
+
+    def option(self, name: str) -> str | None:
+        """The value of an option. As in Spark, case does not matter, and the last spelling counts."""
+        return {key.lower(): value for key, value in self.options.items()}.get(name.lower())
+
+
+def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
+    """The path and the options for Spark's reader, with defaults that lose no documents; raises `OSError`."""
+    path = source.path if source.path is None or uri_scheme(source.path) else os.path.abspath(source.path)
+    location, is_binary = path or source.options.get("path"), source.format == "binaryFile"
+    is_local = is_binary and (location is None or HadoopPath(spark, location, source.options).is_local)
+    defaults = dict(ANY_FILE_AGE) if source.format.lower() in FILE_SOURCES else {}
+    if is_binary:
+        defaults |= {"recursiveFileLookup": "true", **(_WITHOUT_CHECKSUMS if is_local else {})}
+    if source.format == "kafka":  # Spark's default includes aborted records
+        defaults["kafka.isolation.level"] = "read_committed"
+    if path is None:
+        return SourceFiles(None, None, defaults | source.options, is_local)
+    steps, literal = path.rstrip("/").split("/"), 0
+    if source.format.lower() in FILE_SOURCES:
+        literal = _literal_steps(spark, steps, defaults | source.options)
+    if literal:
+        path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
+    fixed = next((at for at in range(literal, len(steps)) if _has_wildcard(steps[at])), len(steps))
+    return SourceFiles(path, "/".join(steps[:fixed]), defaults | source.options, is_local)
+
+
+def _literal_steps(spark: SparkSession, steps: list[str], options: dict[str, str]) -> int:
+    """How many steps of a path end in an existing name such as `in [2024]`, which Spark would take for a pattern."""
+    for count in range(len(steps), 0, -1):
+        if is_glob(steps[count - 1]) and HadoopPath(spark, "/".join(steps[:count]), options).exists():
+            return count
+    return 0
+
+
+def _has_wildcard(step: str) -> bool:
+    return any(sign in "*?[{" and step[at - 1 : at] != "\\" for at, sign in enumerate(step))

@@ -1,0 +1,166 @@
+"""A pipeline reads files of any age, and names those that Spark skips."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+pytest.importorskip("pyspark")
+from spark_support import configured, drop, wait_until
+from tests.support.storage import mount
+
+from sardonyx.cli.places import check_source
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.pipeline import skipped
+from sardonyx.spark.pipeline.advice import lossy_options
+from sardonyx.spark.pipeline.settings import SourceSettings
+
+DAY_S = 86_400
+
+
+def dated(folder, name, days_ago, content="<order/>"):
+    drop(folder, name, content)
+    os.utime(folder / name, (time.time() - days_ago * DAY_S - 60,) * 2)
+
+
+def pipeline(folder, source, **changes) -> PipelineSettings:
+    dated(folder, "s.txt", 0, "/order\n")
+    places = {"subscriptions": f"{folder}/s.txt", "sink": f"{folder}/out", "checkpoint": f"{folder}/state"}
+    return PipelineSettings(source=source, **places | changes)
+
+
+def notified(spark, folder) -> list[str]:
+    return sorted(row.document_id for row in read_results(spark, folder / "out").where("error IS NULL").collect())
+
+
+def told(caplog) -> dict[str, list[str]]:
+    """The names in the warnings since the last call, by reason."""
+    found: dict[str, list[str]] = {}
+    for reason, text in skipped._REASONS.items():
+        for message in (each for each in caplog.messages if each.endswith(text)):
+            found.setdefault(reason, []).extend(re.findall("'(.*?)'", message.removesuffix(text)))
+    caplog.clear()
+    return found
+
+
+def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+    as_before = pipeline(tmp_path, {"path": str(inbox), "options": {"maxFileAge": "7d", "maxFilesPerTrigger": 1}})
+    dated(inbox, "read, then forgotten.xml", 100)
+    dated(inbox, "today.xml", 0)
+    with configured(spark, {"spark.sql.streaming.fileSource.log.compactInterval": "2"}):
+        run_pipeline(as_before, spark=spark)
+    dated(inbox, "8 days.xml", 8)
+    dated(inbox, "1970.xml", time.time() // DAY_S - 1)
+    run_pipeline(as_before, spark=spark)
+    assert told(caplog) == {"old": ["1970.xml", "8 days.xml"]}
+    run_pipeline(pipeline(tmp_path, str(inbox)), spark=spark)
+    assert notified(spark, tmp_path) == sorted(os.listdir(inbox))
+    assert told(caplog) == {}
+
+
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_skipped_names_are_reported(spark, tmp_path, caplog, is_stream):
+    inbox = tmp_path / "in [2024]"
+    for name in ("a.xml", "_4711.xml", ".b.xml", "c.xml._COPYING_", "_SUCCESS", "_notes.txt"):
+        dated(inbox, name, 0)
+    dated(inbox / "_staging", "d.xml", 0)
+    dated(inbox / "deep", "é 100%.xml", 0, "")
+    dated(tmp_path / "in 2", "what the name matches as a pattern.xml", 0)
+    (inbox / "link.xml").symlink_to("nothing")
+    source = {"path": str(inbox), "options": {"pathGlobFilter": "*.{xml,gz}"}}
+    check_source(f"{inbox}/*.xml", is_stream)
+    run_pipeline(pipeline(tmp_path, source, **({} if is_stream else {"checkpoint": None})), spark=spark)
+    assert notified(spark, tmp_path) == ["a.xml"]
+    assert told(caplog) == {
+        "hidden": [".b.xml", "_4711.xml", "_staging", "c.xml._COPYING_"],
+        "empty": ["deep/é 100%.xml"],
+        "unreadable": ["link.xml"],
+    }
+
+
+@pytest.mark.parametrize(
+    ("names", "pattern", "expected"),
+    [
+        (["a.json", "2024/b.json"], "", {"nested": ["2024/b.json"]}),
+        (["a.json", "day=1/b.json"], "", {"nested": ["a.json"]}),
+        (["x/a.json", "x/_b.json", "x/y/c.json"], "/*", {"hidden": ["x/_b.json"], "nested": ["x/y/c.json"]}),
+    ],
+)
+def test_the_report_is_what_spark_leaves_out_of_a_remote_table(spark, tmp_path, caplog, names, pattern, expected):
+    for name in names:
+        drop((tmp_path / name).parent, os.path.basename(name), f'{{"name": "{name}"}}')
+    uri, options = mount(tmp_path)
+    skipped.SkippedFiles(spark, SourceSettings(path=uri + pattern, format="json", options=options)).check()
+    assert told(caplog) == expected
+    read = spark.read.options(**options).json(uri + pattern, "name string").collect()
+    assert set(names) - {row.name for row in read} == {name for each in expected.values() for name in each}
+
+
+def test_a_running_stream_reports_a_replaced_file_but_not_a_slowly_written_one(spark, tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(skipped, "CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr(skipped, "_PAUSE_FACTOR", 0)
+    inbox, reports = tmp_path / "in", []
+    for name in ("1 report.xml", "2 deleted.xml"):
+        dated(inbox, name, 3 - int(name[0]))
+    source = {"path": str(inbox), "options": {"maxFilesPerTrigger": 1}}
+
+    def write_on_after_the_listing() -> None:
+        with open(inbox / "slow.xml", "w") as file:
+            while not (tmp_path / "state" / "offsets" / "2").exists():
+                print(" ", file=file, flush=True)
+                time.sleep(0.1)
+            file.write("<order/>")
+
+    def on_batch(report) -> None:
+        reports.append(report)
+        if report.batch_id == 0:
+            (inbox / "2 deleted.xml").unlink()  # Spark has listed it
+
+    writer = threading.Thread(target=write_on_after_the_listing, daemon=True)
+    writer.start()
+    wait_until(lambda: (inbox / "slow.xml").exists(), 10, "the slow file")
+    run_pipeline(pipeline(tmp_path, source), on_batch, spark)
+    assert notified(spark, tmp_path) == ["1 report.xml", "slow.xml"]
+    assert told(caplog) == {"gone": ["2 deleted.xml"]}
+
+    with ThreadPoolExecutor(1) as executor:
+        running = executor.submit(run_pipeline, pipeline(tmp_path, source, trigger=0.5), on_batch, spark)
+        wait_until(lambda: bool(spark.streams.active) or running.done(), 200, "the stream")
+        try:
+            drop(inbox, "1 report.xml", "<order new=''/>")
+            wait_until(lambda: "Spark skips" in caplog.text, 200, "the warning")
+        finally:
+            spark.streams.active[0].stop()
+        running.result()
+    assert told(caplog) == {"changed": ["1 report.xml"]}
+    assert len(reports) == 3
+
+
+def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
+    dated(tmp_path / "in", "orders.xml", 0, "<all><order/></all>")
+    dated(tmp_path / "in", "other.xml", 0, "<all><Order/></all>")
+    run_pipeline(pipeline(tmp_path, {"path": f"{tmp_path}/in", "record": "order"}, checkpoint=None), spark=spark)
+    warnings = [each.message for each in caplog.records if (each.name, each.levelno) == ("sardonyx", logging.WARNING)]
+    assert warnings == [f"'{tmp_path}/in/other.xml' is skipped: it has no element 'order'"]
+
+
+def test_options_that_lose_documents_are_named(spark):
+    def said(is_new_stream=True, **source) -> str:
+        settings = PipelineSettings(source=source, subscriptions="s.txt")
+        return " ".join(lossy_options(spark, settings, is_new_stream=is_new_stream))
+
+    assert "starts at the end of its topics" in said(format="kafka")
+    assert (
+        said(format="kafka", is_new_stream=False) == said(format="kafka", options={"startingOffsets": "latest"}) == ""
+    )
+    assert "failOnDataLoss is false" in said(format="kafka", options={"failondataloss": False})
+    with configured(spark, {"spark.sql.files.ignoreCorruptFiles": "true"}):
+        assert "spark.sql.files.ignoreCorruptFiles is true" in said(format="parquet")
+        assert said(format="parquet", options={"ignoreCorruptFiles": False}) == ""
