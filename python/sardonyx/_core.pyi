@@ -20,6 +20,7 @@ __all__ = [
     "JoinState",
     "PathSet",
     "Projection",
+    "Readings",
     "Restructuring",
     "Splitter",
     "View",
@@ -32,6 +33,7 @@ __all__ = [
     "evaluate_xpath3",
     "evaluate_xquery",
     "notification_ids",
+    "parse_timestamp",
     "release_memory",
 ]
 
@@ -81,6 +83,9 @@ def release_memory() -> None:
 
 def decode(payload: bytes) -> str:
     """The text of a document without its byte order mark, as the parser decodes it; raises `EncodingError`."""
+
+def parse_timestamp(text: str, small_numbers: bool = True) -> int:
+    """A time as microseconds since 1970; see `sardonyx.model.parse_time`. The `ValueError` does not repeat the text."""
 
 def container_format(head: bytes) -> str | None:
     """`gzip`, `bzip2`, `xz`, `zstd`, `lz4`, `zip`, `tar`, `7z`, `rar` or None, by the first 512 bytes of a file."""
@@ -356,6 +361,24 @@ class View:
         """How many joins there are."""
 
 @final
+class Readings:
+    """The places where the filters and the conditions of joins, as they are now, convert text to another type.
+
+    With `subscription_id`, only that subscription counts. The object is false if there is no such place.
+    """
+
+    def __new__(cls, index: Index, subscription_id: str | None = None) -> Readings: ...
+    def __bool__(self) -> bool: ...
+    def unreadable(
+        self, payloads: Any, streams: Any = None, threads: int = 1, arrivals_us: Any = None
+    ) -> list[tuple[int, list[tuple[str, str, int, list[tuple[str, str, str | None]], list[str]]], bool]]:
+        """For each document with findings: its row, its unreadable values, and whether the search was cut short.
+
+        The arguments are those of `Index.match_batch`. Values are grouped as: name of the nodes, problem, count,
+        examples (value, path, advice) and ids of subscriptions. Documents that cannot be parsed have no findings.
+        """
+
+@final
 class JoinSegment:
     """An immutable part of one bucket's state, in a uint8 array. Raises `IndexFormatError` for another format."""
 
@@ -433,6 +456,7 @@ class JoinState:
         ahead_us_by_stream: Mapping[str, int] | None = None,
         timestamps: Mapping[str, str] | None = None,
         namespaces: Namespaces | None = None,
+        ignore_namespaces: bool = False,
     ) -> JoinState:
         """An empty state; `sardonyx.settings.JoinSettings` describes the settings."""
     def publish(

@@ -33,7 +33,7 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.session import JoinSession, sharing
+from sardonyx.joins.session import JoinSession, dated, sharing
 from sardonyx.model import (
     FILTER_LANGUAGES,
     DeadLetter,
@@ -41,13 +41,11 @@ from sardonyx.model import (
     MatchedNode,
     Notification,
     Subscription,
-    is_unicode,
-    to_microseconds,
 )
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, MatcherName
-from sardonyx.subscriptions import tabular, typography
+from sardonyx.subscriptions import tabular, typography, unreadable
 from sardonyx.subscriptions.cautions import Cautions, caution
 from sardonyx.subscriptions.duplicates import Registered, replaced
 from sardonyx.subscriptions.saved import require_index, split_sources
@@ -621,8 +619,9 @@ class Broker(OldBroker):
             return drafts.explain(subscription.subscription_id, document, *others)
         known = self[subscription]
         if known.language == "xscl":
-            joined = self._index.explain_join(subscription, _dated([document, *others]))
-            explanation = Explanation.of_join(known, joined)
+            joined = self._index.explain_join(subscription, dated([document, *others]))
+            hints = unreadable.hints(self._index, subscription, [document, *others])
+            explanation = Explanation.of_join(known, joined, hints)
             del joined["serial"], joined["serial_in_tables"]
             return explanation._with({**joined, "state": self._session.state.stats()})
         if others:
@@ -636,7 +635,8 @@ class Broker(OldBroker):
                 details = {**said, "stream_matched": known.stream in (None, stream)}
                 return Explanation.of_transformation(known, stream, said, payload)._with(details)
             filtered = self._index.explain(subscription, payload, stream, arrival)
-            return Explanation.of_filter(known, stream, filtered, payload)._with(filtered)
+            hints = unreadable.hints(self._index, subscription, [document])
+            return Explanation.of_filter(known, stream, filtered, payload, hints)._with(filtered)
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.
@@ -723,20 +723,6 @@ class Broker(OldBroker):
         True
         """
         return {**self._index.stats(), **self._session.state.stats()}
-
-
-def _dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str, str | None, str, int]]:
-    """Documents for the blocks of a join: payload, stream, id and timestamp in microseconds."""
-    given = []
-    before = 0
-    for number, document in enumerate(documents):
-        payload, stream, name, _ = payloads.single(document)
-        moment = document.timestamp if isinstance(document, Document) else None
-        before = before + 1_000_000 if moment is None else to_microseconds(moment)
-        if name is None or not is_unicode(name):
-            name = f"document {number + 1}"
-        given.append((payload, stream, name, before))
-    return given
 
 
 def check(query: str, **fields: Any) -> None:

@@ -64,15 +64,20 @@ class Explanation(OldExplanation):
     error: str | None = None
     """Why it could not be evaluated."""
     hints: tuple[str, ...] = ()
-    """Look-alike characters that may be why it does not match, such as a no-break space or unnormalised Unicode."""
+    """Values that it cannot read, and look-alike characters (such as a no-break space) that may be why it misses."""
     serial: str | None = None
     """Where and why Spark runs this join in one task; `None` if it is spread over the executors."""
 
     @classmethod
     def of_filter(
-        cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any], payload: bytes | str = ""
+        cls,
+        subscription: Subscription,
+        stream: str | None,
+        said: Mapping[str, Any],
+        payload: bytes | str = "",
+        hints: tuple[str, ...] = (),
     ) -> Explanation:
-        """The explanation of a filter from what the core says, for a document of that stream."""
+        """The explanation of a filter from what the core says, for a document of that stream; `hints` come first."""
         clauses = (
             Part(
                 text=clause["clause"],
@@ -90,7 +95,7 @@ class Explanation(OldExplanation):
             said["matched"],
             (*_stream(subscription, stream), *clauses),
             tuple(said["access"]),
-            hints=() if said["matched"] else explain_miss(said["query"], subscription.language, payload),
+            hints=hints if said["matched"] else hints + explain_miss(said["query"], subscription.language, payload),
         )
 
     @classmethod
@@ -121,11 +126,11 @@ class Explanation(OldExplanation):
         )
 
     @classmethod
-    def of_join(cls, subscription: Subscription, said: Mapping[str, Any]) -> Explanation:
-        """The explanation of a join from what the core says."""
+    def of_join(cls, subscription: Subscription, said: Mapping[str, Any], hints: tuple[str, ...] = ()) -> Explanation:
+        """The explanation of a join from what the core says; `hints` come first."""
         parts = tuple(Part(**line) for line in said["lines"])
         query, joined = said["query"], bool(said["joined"])
-        hints = () if joined else explain_miss(query, subscription.language)
+        hints += () if joined else explain_miss(query, subscription.language)
         serial = None
         if said.get("serial"):
             serial = f"one task in {'tables and ' if said['serial_in_tables'] else ''}streams, because {said['serial']}"

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, TypeAlias
 
+from sardonyx import _core
 from sardonyx.compat.members import OldSubscription, id_keyword
 from sardonyx.errors import SardonyxError
 from sardonyx.notification_ids import notification_id
@@ -60,7 +61,7 @@ class Subscription(OldSubscription):
     stream: str | None = None
     """The stream that it reads; without one, it reads every stream."""
     ignore_namespaces: bool = False
-    """Whether a filter ignores namespaces and compares only local names."""
+    """Whether the query ignores namespaces and compares only local names."""
     notify_empty: bool = False
     """Whether a transformation gives a notification even if it selects nothing."""
 
@@ -157,6 +158,25 @@ def from_microseconds(us: int) -> datetime:
     '1970-01-01T00:00:01+00:00'
     """
     return _EPOCH + us * _MICROSECOND
+
+
+def parse_time(text: str, *, small_numbers: bool = True) -> datetime:
+    """Read a time in any of the forms that docs/reference/xscl.md lists for event times; the result is in UTC.
+
+    Without `small_numbers`, a number of fewer than nine digits must be a date: it does not count as seconds since 1970.
+    Raises `ValueError`, with the text and a remedy, if the text is no time or is ambiguous.
+
+    >>> parse_time("Mon, 04 May 26 13:30:00 CEST").isoformat(), parse_time("20260504").isoformat()
+    ('2026-05-04T11:30:00+00:00', '2026-05-04T00:00:00+00:00')
+    >>> parse_time("04/05/2026")
+    Traceback (most recent call last):
+        ...
+    ValueError: '04/05/2026' is ambiguous as a timestamp: the day or the month may come first; write the year first, ...
+    """
+    try:
+        return from_microseconds(_core.parse_timestamp(text if is_unicode(text) else "", small_numbers))
+    except ValueError as error:
+        raise ValueError(f"{text[:100]!r} {error}") from error
 
 
 def _wrong(name: str, value: object, needed: str) -> TypeError:

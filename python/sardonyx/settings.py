@@ -326,7 +326,7 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
     timestamps: Mapping[str, str] | None = _setting(
         None,
         "For each stream, the XPath that selects the event time of a document without a timestamp: ISO 8601, RFC "
-        "2822, or seconds since 1970. In other streams, the arrival time is used.",
+        "2822, HL7, or seconds or milliseconds since 1970. In other streams, the arrival time is used.",
     )
     namespaces: Mapping[str, str] | None = _setting(None, "The URIs of the prefixes in `timestamps`.")
 

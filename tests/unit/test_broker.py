@@ -54,8 +54,6 @@ def test_register_raises_what_is_wrong(broker: Broker) -> None:
         broker.register("x", "select 1", language="sql")
     with pytest.raises(QuerySyntaxError):
         broker.register("x", "for $a in", language="xquery")
-    with pytest.raises(InvalidFieldError, match="is for filters"):
-        broker.register("x", "//a", language="xquery", ignore_namespaces=True)
     with pytest.raises(InvalidFieldError, match="subscription_id is 7"):
         broker.register(Subscription(7, "/a"))  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="query is missing"):
@@ -130,7 +128,7 @@ def test_bad_subscriptions_never_spoil_a_batch(way: str, rows: int) -> None:
 
 
 def test_a_table_with_little_more_than_ids_and_queries() -> None:
-    """Where nothing is said of languages, and where it contradicts the rest; refused ids that are empty are none."""
+    """Where nothing is said of languages, and where defaults fill in the rest; refused ids that are empty are none."""
     broker = Broker()
     few = pa.table({"id": ["1", None, "", "4", "5"], "query": ["/a", "/a", "/a", None, "/a["]})
     letters = broker.register_many(few).refused
@@ -138,17 +136,13 @@ def test_a_table_with_little_more_than_ids_and_queries() -> None:
     assert [letter.message for letter in letters[:3]] == ["subscription_id and query must both be given"] * 3
     queries = ["/a", "<r>{for $a in /a return $a}</r>", "/a[x->v] JOIN{v=w, 1 s} /b[y->w]"]
     ignoring = {"id": ["6", "7", "8"], "query": queries, "ignore_namespaces": [True] * 3}
-    letters = broker.register_many(pa.table({**ignoring, "language": [None, "xquery", "xscl"]})).refused
-    assert [(letter.subscription_id, letter.kind) for letter in letters] == [
-        ("7", "invalid_field"),
-        ("8", "invalid_field"),
-    ]
-    assert all("ignore_namespaces is for filters" in letter.message for letter in letters)
-    contradiction = {"id": "9", "query": queries[1], "language": "xquery", "ignore_namespaces": True}
-    for given in ([contradiction], pa.Table.from_pylist([contradiction])):
-        letters = broker.register_many(given, defaults=Defaults(ignore_namespaces=True)).refused
-        assert [(letter.subscription_id, letter.kind) for letter in letters] == [("9", "invalid_field")]
-    assert broker.match("<a/>") == ["1", "6"]
+    assert not broker.register_many(pa.table({**ignoring, "language": [None, "xquery", "xscl"]})).refused
+    silent = {"id": "9", "query": queries[1], "language": "xquery"}
+    for given in ([silent], pa.Table.from_pylist([silent])):
+        assert not broker.register_many(given, defaults=Defaults(ignore_namespaces=True)).refused
+        assert broker["9"].ignore_namespaces
+    assert broker.match("<a xmlns='urn:a'/>") == ["6", "7", "9"]
+    assert broker.match("<a/>") == ["1", "6", "7", "9"]
 
 
 def test_namespaces_reach_the_core_in_every_shape() -> None:

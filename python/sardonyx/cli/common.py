@@ -21,7 +21,7 @@ from rich.text import Text
 from sardonyx.broker import Broker, open_broker
 from sardonyx.errors import MissingPayloadError, SardonyxError
 from sardonyx.explanation import printable
-from sardonyx.model import DeadLetter, Namespaces, in_utc
+from sardonyx.model import DeadLetter, Namespaces, parse_time
 from sardonyx.reports import RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.subscriptions.tabular import Defaults
@@ -55,14 +55,15 @@ def pairs(what: str) -> Callable[[click.Context, click.Parameter, tuple[str, ...
 
 def _moment(_context: click.Context, parameter: click.Parameter, text: str | None) -> datetime | None:
     try:
-        return None if text is None else in_utc(datetime.fromisoformat(text))
-    except (ValueError, OverflowError):
-        raise click.BadParameter(f"{text!r} is not a time such as 2026-05-01T12:00:00Z", param=parameter) from None
+        return None if text is None else parse_time(text, small_numbers=False)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param=parameter) from None
 
 
 ARRIVAL = click.option(
     "--arrival", callback=_moment, metavar="TIME",
-    help="The value of current-dateTime() in queries: ISO 8601, UTC if it has no time zone.  [default: now]",
+    help="The value of current-dateTime() in queries, such as 2026-05-01T12:00:00Z; UTC if it has no time zone.  "
+    "[default: now]",
 )  # fmt: skip
 """The option that makes answers repeatable."""
 
@@ -84,7 +85,7 @@ def naming_options(command: Callable[..., Any]) -> Callable[..., Any]:
         "element namespace. May be repeated.",
     )  # fmt: skip
     return prefixes(
-        click.option("--ignore-namespaces", is_flag=True, help="Ignore namespaces in all filters.")(command)
+        click.option("--ignore-namespaces", is_flag=True, help="Ignore namespaces in all queries.")(command)
     )
 
 

@@ -11,10 +11,11 @@ import click
 
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_one, with_hints
+from sardonyx.cli.joined import TIMESTAMP, Clock
 from sardonyx.compat.cli import json_line, old_flag
-from sardonyx.errors import DocumentError, EvaluationError, UnknownSubscriptionError
+from sardonyx.errors import DocumentError, EvaluationError, TimestampError, UnknownSubscriptionError
 from sardonyx.inputs.documents import FileReader
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Document
 
 
 @click.command()
@@ -24,6 +25,7 @@ from sardonyx.model import DeadLetter
 @RECORD
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream that the document belongs to.")
+@TIMESTAMP
 @common.ARRIVAL
 @click.option("--json", "as_json", is_flag=True, help="One JSON object instead of a tree.")
 @click.argument("documents", nargs=-1, required=True, metavar="DOCUMENT...")
@@ -39,6 +41,7 @@ def explain(
     record: str | None,
     profile_name: str | None,
     stream: str | None,
+    timestamp: str | None,
     arrival: datetime | None,
     as_json: bool,
     documents: tuple[str, ...],
@@ -46,11 +49,12 @@ def explain(
     """Show why a DOCUMENT does or does not satisfy a subscription.
 
     DOCUMENT is a file, - for standard input, or the id of a member or record as `sardonyx match` shows it. A join needs
-    one DOCUMENT for each of its blocks, in their order; each counts as one second after the one before.
+    one DOCUMENT for each of its blocks, in their order; without --timestamp, each counts as one second after the one
+    before.
 
-    For a filter, you see which parts were true, the nodes that they selected, and how the index finds the subscription.
-    For a transformation, you see the plan, what it shares with others, and the result. The exit code is 0 if the
-    document matches, and 1 if it does not.
+    For a filter, you see which parts were true, the nodes that they selected, and the values that it cannot read, and
+    how the index finds the subscription. For a transformation, you see the plan, what it shares with others, and the
+    result. The exit code is 0 if the document matches, and 1 if it does not.
 
     \b
     Examples:
@@ -76,6 +80,9 @@ def explain(
         given = []
         try:
             given = [replace(read_one(name, stream, reader, profile), arrival=arrival) for name in documents]
+            if timestamp is not None:
+                prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
+                given = _stamped(given, Clock(timestamp, settings, prefixes, ignore_namespaces))
             explanation = broker.explain(subscription_id, *given)
         except UnknownSubscriptionError as error:
             raise click.BadParameter(str(error), param_hint="--subscription-id") from error
@@ -96,3 +103,11 @@ def explain(
     if explanation.error is not None:
         context.exit(codes.REFUSED)
     context.exit(codes.FOUND if explanation.matched else codes.NOTHING)
+
+
+def _stamped(documents: list[Document], clock: Clock) -> list[Document]:
+    """The documents with their event times. Raises `TimestampError`; `explain` reports one that cannot be parsed."""
+    stamped, letters = clock.stamp(documents)
+    if letters:
+        raise TimestampError(letters[0].message, document_id=letters[0].document_id)
+    return stamped if len(stamped) == len(documents) else documents

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+import click
 import pyarrow as pa
 
 from sardonyx import _core
@@ -19,53 +20,73 @@ from sardonyx.settings import BrokerSettings, JoinSettings
 _ALL_TIMES = timedelta(days=10_000 * 366)
 """More than the years 1 to 9999."""
 
+TIMESTAMP = click.option(
+    "--timestamp", metavar="XPATH",
+    help="The event time in a document, for joins: ISO 8601, RFC 2822, HL7, or seconds or milliseconds since 1970.  "
+    "[default: command-line order]",
+)  # fmt: skip
 
-class Joiner:
-    """Joins documents; those of one command line are never late for each other."""
 
-    def __init__(self, broker: Broker, settings: BrokerSettings, timestamp: str | None, namespaces: Namespaces) -> None:
-        """`timestamp`: the XPath of when a document happened; without one each happens just after the one before."""
-        self._index = broker.index
-        self._settings = settings
-        cost_limit = settings.limits.cost_limit
-        # Nor is one of them too early: the state ends with the command, and nobody else is disturbed.
-        self._session = JoinSession(JoinSettings(lateness=_ALL_TIMES, ahead=_ALL_TIMES), cost_limit)
-        self._now_us = time.time_ns() // 1000
-        self._clock: _core.JoinState | None = None
-        if timestamp is not None:
-            declared = JoinSettings(timestamps={"": timestamp}).for_core()
-            declared["namespaces"] = namespaces  # a profile gives a prefix several URIs
-            self._clock = _core.JoinState(cost_limit=cost_limit, **declared)
+class Clock:
+    """Reads the event times that `--timestamp` names."""
 
-    def join(self, documents: Sequence[Document], now: datetime) -> Joined:
-        """What documents join with, among them and with those before; also why some cannot be joined."""
-        letters: list[DeadLetter] = []
-        dated = list(self._arriving(documents) if self._clock is None else self._saying(documents, letters))
-        joined = self._session.publish(self._index, dated, False, self._settings.threads or 1, now)
-        return replace(joined, dead_letters=(*letters, *joined.dead_letters))
+    def __init__(self, xpath: str, settings: BrokerSettings, namespaces: Namespaces, ignore_namespaces: bool) -> None:
+        """Raises `SettingsError` for an XPath that is not valid."""
+        self._limits = settings.limits
+        declared = JoinSettings(timestamps={"": xpath}).for_core()
+        declared["namespaces"] = namespaces  # a profile gives a prefix several URIs
+        self._state = _core.JoinState(
+            cost_limit=settings.limits.cost_limit, ignore_namespaces=ignore_namespaces, **declared
+        )
 
-    def _arriving(self, documents: Sequence[Document]) -> Iterator[Document]:
-        for document in documents:
-            self._now_us += 1
-            yield document if document.timestamp else replace(document, timestamp=from_microseconds(self._now_us))
+    def stamp(self, documents: Sequence[Document]) -> tuple[list[Document], list[DeadLetter]]:
+        """The documents that have a time, each with that time, and dead letters for those whose time is unreadable.
 
-    def _saying(self, documents: Sequence[Document], letters: list[DeadLetter]) -> Iterator[Document]:
-        assert self._clock is not None
-        limits = self._settings.limits
+        Documents that cannot be parsed are in neither list.
+        """
         count = len(documents)
         payloads, texts = payloads_of(documents)
         own = [document.timestamp and to_microseconds(document.timestamp) for document in documents]
-        said = self._clock.witnesses(
-            _core.Index(limits.for_core(), limits.cost_limit),
+        said = self._state.witnesses(
+            _core.Index(self._limits.for_core(), self._limits.cost_limit),
             payloads,
             pa.array(map(str, range(count)), pa.string()),
             pa.array(own, pa.int64()),
             pa.repeat("", count),
             texts,
         )
-        for error in said["errors"].to_pylist():
-            if error["kind"] in TimestampError.kinds:
-                name = documents[error["document"]].document_id
-                letters.append(DeadLetter(error["kind"], error["message"], document_id=name))
-        for row in said["witnesses"].select(["document", "timestamp_us"]).to_pylist():
-            yield replace(documents[row["document"]], timestamp=from_microseconds(row["timestamp_us"]))
+        letters = [
+            DeadLetter(error["kind"], error["message"], document_id=documents[error["document"]].document_id)
+            for error in said["errors"].to_pylist()
+            if error["kind"] in TimestampError.kinds
+        ]
+        times = said["witnesses"].select(["document", "timestamp_us"]).to_pylist()
+        stamped = [replace(documents[at["document"]], timestamp=from_microseconds(at["timestamp_us"])) for at in times]
+        return stamped, letters
+
+
+class Joiner:
+    """Joins documents; those of one command line are never late for each other."""
+
+    def __init__(self, broker: Broker, settings: BrokerSettings, clock: Clock | None) -> None:
+        """Without a `clock` or a declared time for its stream, each document happens just after the one before."""
+        self._index = broker.index
+        self._threads = settings.threads or 1
+        self._clock = clock
+        self._declared = settings.joins.timestamps or {}
+        # Nor is one of them too early: the state ends with the command, and nobody else is disturbed.
+        timeless = {"lateness": _ALL_TIMES, "ahead": _ALL_TIMES, "ahead_by_stream": None, "results": True}
+        self._session = JoinSession(settings.joins.model_copy(update=timeless), settings.limits.cost_limit)
+        self._now_us = time.time_ns() // 1000
+
+    def join(self, documents: Sequence[Document], now: datetime) -> Joined:
+        """What documents join with, among them and with those before; also why some cannot be joined."""
+        dated, letters = (list(self._arriving(documents)), []) if self._clock is None else self._clock.stamp(documents)
+        joined = self._session.publish(self._index, dated, False, self._threads, now)
+        return replace(joined, dead_letters=(*letters, *joined.dead_letters))
+
+    def _arriving(self, documents: Sequence[Document]) -> Iterator[Document]:
+        for document in documents:
+            self._now_us += 1
+            has_time = document.timestamp is not None or document.stream in self._declared
+            yield document if has_time else replace(document, timestamp=from_microseconds(self._now_us))

@@ -19,7 +19,7 @@ from rich.text import Text
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
-from sardonyx.cli.joined import Joiner
+from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.compat.cli import json_line
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
@@ -27,12 +27,14 @@ from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import MatchResult
 from sardonyx.settings import MatcherName
+from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
 
 _BATCH_DOCUMENTS = 256
 _BATCH_BYTES = 32 * 1024 * 1024
 _TABLE_ROWS = 1000
 """A longer table is printed in parts, so that a dump need not fit in memory."""
 _SHOWN_IDS = 20
+_SHOWN_UNREADABLE = 20
 _SHOWN_CHARACTERS = 500
 
 
@@ -59,12 +61,7 @@ class Outcome:
 @RECORD
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
-@click.option(
-    "--timestamp",
-    metavar="XPATH",
-    help="The event time in a document, for joins: ISO 8601, RFC 2822, or seconds since 1970.  "
-    "[default: command-line order]",
-)
+@TIMESTAMP
 @common.ARRIVAL
 @click.option("--matcher", type=click.Choice(get_args(MatcherName)),
               help="The shared index, the XPush machine (for very many similar documents), or each query separately "
@@ -101,7 +98,8 @@ def match(
     timestamp. Other files may be compressed (gzip, bzip2, xz, zstd) or archives (zip, tar).
 
     Bad documents and bad subscriptions are reported, and all others still work. If several subscriptions have the same
-    id, the last one wins, and the others are reported.
+    id, the last one wins, and the others are reported. Values that a filter cannot read, such as 1,5 where it compares
+    a number, are counted in warnings on standard error, with examples.
 
     Joins compare all documents of the command line, in the order in which you name them, or with --timestamp in
     event-time order. All stay in the join state; `sardonyx run` evicts those that no window needs.
@@ -142,25 +140,30 @@ def match(
         has_results = stats["transformations"] + stats["joins"] > 0
         output = _Lines(nodes) if as_json else _Nodes() if nodes else _Table(has_results)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
-        joiner = Joiner(population.broker, settings, timestamp, prefixes) if stats["joins"] else None
+        clock = None if timestamp is None else Clock(timestamp, settings, prefixes, ignore_namespaces)
+        joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None
+        if clock is not None and joiner is None:
+            common.warn("--timestamp has no effect, because no subscription is a join")
+        unreadable = UnreadableTally(population.broker.index)
         output.refused(list(population.report.refused))
         now = arrival or datetime.now(UTC)
         done = found = letters = 0
         is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
-                outcomes = _match(population.broker, batch, nodes, now)
+                outcomes = _match(population.broker, batch, nodes, now, unreadable)
                 for document, outcome in zip(batch, outcomes, strict=True):
                     if outcome.letters and isinstance(document, Document):
                         outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
                 if joiner is not None:
-                    outcomes += _join(population.broker, joiner, batch, outcomes, nodes, now)
+                    outcomes += _join(population.broker, joiner, batch, outcomes, nodes, now, unreadable)
                 output.add(outcomes)
                 found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
                 letters += sum(len(outcome.letters) for outcome in outcomes)
                 done += len(batch)
                 advance(done)
         output.end(done, len(population.broker))
+        _warn_of(unreadable)
     context.exit(codes.of(found, letters + len(population.report.refused)))
 
 
@@ -184,6 +187,7 @@ def _join(
     outcomes: list[Outcome],
     nodes: bool,
     now: datetime,
+    unreadable: UnreadableTally,
 ) -> list[Outcome]:
     """Add what joins say to the outcomes of their documents; gives the outcomes of documents that joins made."""
     joined = joiner.join([document for document in batch if isinstance(document, Document)], now)
@@ -191,35 +195,59 @@ def _join(
     for letter in joined.dead_letters:
         of[letter.document_id or ""].letters.append(letter)
     outcomes[-1].joined.extend(joined.notifications)
-    return _match(broker, list(joined.derived), nodes, now)
+    return _match(broker, list(joined.derived), nodes, now, unreadable)
 
 
-def _match(broker: Broker, batch: list[Document | DeadLetter], nodes: bool, now: datetime) -> list[Outcome]:
+def _match(
+    broker: Broker, batch: list[Document | DeadLetter], nodes: bool, now: datetime, unreadable: UnreadableTally
+) -> list[Outcome]:
     outcomes = [
         Outcome(document.document_id or "", [], {}, [], [document] if isinstance(document, DeadLetter) else [])
         for document in batch
     ]
     readable = [(row, document) for row, document in enumerate(batch) if isinstance(document, Document)]
-    if nodes:
-        for row, document in readable:
-            try:
-                arrived = replace(document, arrival=now)
-                selections = broker.match(arrived, nodes=True)
-                outcomes[row].texts.update(broker.transform(arrived))
-                outcomes[row].selections.extend(selections)
-                outcomes[row].found.extend(selection.subscription_id for selection in selections)
-            except (DocumentError, EvaluationError) as error:
-                error.document_id = document.document_id
-                outcomes[row].letters.append(DeadLetter.of(error))
-        return outcomes
-    report = broker.match_batch([document for _row, document in readable], arrival=now)
+    documents = [document for _row, document in readable]
+    report = broker.match_batch(documents, arrival=now)
+    unreadable.add(documents, now, report.threads)
     for (row, _document), found, texts in zip(readable, report.ids(), report.results(), strict=True):
         outcomes[row].found.extend(found)
         outcomes[row].texts.update(texts)
     letters = report.dead_letters([document.document_id for _row, document in readable])
     for number, letter in zip(report.errors["document"].to_pylist(), letters, strict=True):
         outcomes[readable[number][0]].letters.append(letter)
+    for row, document in readable if nodes else ():
+        if outcomes[row].found:
+            _select(broker, replace(document, arrival=now), outcomes[row])
     return outcomes
+
+
+def _select(broker: Broker, document: Document, outcome: Outcome) -> None:
+    """Add the nodes that the filters select. If that fails, the matches stay, without their nodes."""
+    try:
+        outcome.selections.extend(broker.match(document, nodes=True))
+    except (DocumentError, EvaluationError) as error:
+        outcome.selections.extend(MatchResult(who, ()) for who in outcome.found)
+        if outcome.letters:
+            common.warn(f"{outcome.name}: no nodes are shown, because a subscription failed on this document")
+        else:
+            error.document_id = document.document_id
+            outcome.letters.append(DeadLetter.of(error))
+    limit = broker.settings.node_limit
+    if full := [each.subscription_id for each in outcome.selections if len(each.nodes) == limit]:
+        common.warn(f"{outcome.name}: {full[0]!r} may select more than the {limit:,} nodes shown (setting node_limit)")
+
+
+def _warn_of(unreadable: UnreadableTally) -> None:
+    """Count the values that filters could not read, and show examples."""
+    found = unreadable.found
+    for each in found[:_SHOWN_UNREADABLE]:
+        common.warn(f"{each.counts}, for subscriptions such as {', '.join(map(repr, each.subscription_ids))}:")
+        for example in each.examples:
+            click.echo(printable(f"  {example.document_id}: {each.describe(example)}"), err=True)
+    if more := sum(each.values for each in found[_SHOWN_UNREADABLE:]):
+        common.warn(f"{common.counted(more, 'more unreadable value')} of other nodes")
+    if unreadable.cut_short:
+        common.warn(f"{CUT_SHORT} in {common.counted(unreadable.cut_short, 'document')}")
 
 
 class _Lines:

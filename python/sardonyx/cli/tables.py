@@ -7,14 +7,13 @@ import json
 import os
 import zlib
 from collections.abc import Iterator
-from datetime import datetime
 from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet
 
 from sardonyx.errors import MissingPayloadError
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter, Document, parse_time
 
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 _ROWS = 256
@@ -50,12 +49,9 @@ def _document(row: Any, place: str, stream: str | None) -> Document | DeadLetter
         if not isinstance(row, dict) or "payload" not in row:
             raise ValueError("there is no payload")
         own, moment = row.get("document_id"), row.get("timestamp")
-        return Document(
-            place if own is None else str(own),
-            row["payload"],
-            row.get("stream") or stream,
-            datetime.fromisoformat(moment) if isinstance(moment, str) else moment,
-        )
+        if isinstance(moment, str | int | float):
+            moment = parse_time(str(moment))
+        return Document(place if own is None else str(own), row["payload"], row.get("stream") or stream, moment)
     except (TypeError, ValueError) as error:
         return DeadLetter.of(MissingPayloadError(f"not a document: {error}", document_id=place))
 

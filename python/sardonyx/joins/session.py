@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
-from sardonyx.inputs.payloads import arrivals_us
+from sardonyx.inputs.payloads import arrivals_us, single
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
@@ -24,6 +24,7 @@ __all__ = [
     "JoinSession",
     "Joined",
     "Reception",
+    "dated",
     "from_microseconds",
     "payloads_of",
     "to_microseconds",
@@ -171,6 +172,20 @@ class JoinSession:
             said["repetitions"],
             said["view"],
         )
+
+
+def dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str, str | None, str, int]]:
+    """Documents for the blocks of a join: payload, stream, id and timestamp in microseconds."""
+    given = []
+    before = 0
+    for number, document in enumerate(documents):
+        payload, stream, name, _ = single(document)
+        moment = document.timestamp if isinstance(document, Document) else None
+        before = before + 1_000_000 if moment is None else to_microseconds(moment)
+        if name is None or not is_unicode(name):
+            name = f"document {number + 1}"
+        given.append((payload, stream, name, before))
+    return given
 
 
 def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | None]:

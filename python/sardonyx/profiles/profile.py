@@ -8,7 +8,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from email.utils import parsedate_to_datetime
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Annotated, Any
@@ -22,7 +21,7 @@ from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import format_of
 from sardonyx.inputs.payloads import single
-from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, in_utc
+from sardonyx.model import FILTER_LANGUAGES, Document, MatchedNode, parse_time
 from sardonyx.profiles.prose import laid_out
 from sardonyx.profiles.regions import Region, regions_of
 from sardonyx.settings import BrokerSettings, Limits, Settings
@@ -34,6 +33,8 @@ _FOLDER = Path(__file__).parent
 _FILE = "profile.yaml"
 _AREA_PLACES = ("area", "area_block", "geocode", "geocode_name", "part")
 _AREA_NODES = 100_000
+_LOGGED_TIMES: set[tuple[object, str, str]] = set()
+"""The faults of times that the log has named: profile, place and reason."""
 
 
 def _several(value: object) -> object:
@@ -225,11 +226,11 @@ class Profile(Settings, frozen=True):
             first["title"] = _follow_up_title(is_cancellation, [name for _, name, _ in references])
         return Facts(
             "/".join(texts.get("id", ())) or None,
-            next(filter(None, map(read_time, texts.get("time", ()))), None),
+            self._first_time("time", texts),
             first.get("title"),
             first.get("link"),
             tuple(texts.get("summary", ())),
-            next(filter(None, map(read_time, texts.get("end", ()))), None),
+            self._first_time("end", texts),
             # Feed entries need no id.
             is_recognised=bool(types if self.document.root else "id" in texts or (self.feed and "title" in texts)),
             sender=sender,
@@ -240,6 +241,22 @@ class Profile(Settings, frozen=True):
             paragraphs=tuple(filter(None, paragraphs)),
             language=first.get("language", self.default_language),
         )
+
+    def _first_time(self, place: str, texts: dict[str, list[str]]) -> datetime | None:
+        """The first readable time at a place. If none is readable, the log says so, once for each kind of fault."""
+        fault = None
+        for text in texts.get(place, ()):
+            try:
+                return parse_time(text, small_numbers=False)
+            except ValueError as error:
+                fault = error
+        if fault is not None and (kind := (self.folder, place, str(fault.__cause__))) not in _LOGGED_TIMES:
+            _LOGGED_TIMES.add(kind)
+            logging.getLogger("sardonyx").warning(
+                "profile %s: documents count as having no `%s` where it is unreadable; for example, %s",
+                self.name, place, fault,
+            )  # fmt: skip
+        return None
 
     def documents(
         self, document: Document, *, limits: Limits | None = None, on_warning: Callable[[str], None] | None = None
@@ -404,9 +421,7 @@ def read_time(text: str) -> datetime | None:
     ('2026-05-04T12:40:00+00:00', 12)
     >>> read_time("yesterday")
     """
-    for read in (datetime.fromisoformat, parsedate_to_datetime):
-        try:
-            return in_utc(read(text.strip()))
-        except (ValueError, OverflowError):
-            continue
-    return None
+    try:
+        return parse_time(text, small_numbers=False)
+    except ValueError:
+        return None

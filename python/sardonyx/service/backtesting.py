@@ -27,6 +27,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Backtest
 from sardonyx.store.reference_data.alone import Alone
+from sardonyx.subscriptions.unreadable import UnreadableTally
 
 __all__ = ["alone", "backtest", "cautions", "misplaced", "over_budget", "warnings", "with_recipient"]
 
@@ -79,7 +80,8 @@ def backtest(
     tried = undecided = size = 0
     matched: list[int] = []
     per_day: dict[date, tuple[int, int]] = {}
-    since = cut_short = None
+    since = cut_short = reason = None
+    unreadable = UnreadableTally(tested.index)
     scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
     deadline = time.thread_time() + scale * limits.backtest_seconds
     newest = islice(history.newest_documents(queries.store, draft.stream, queries.scope), max(documents, 0))
@@ -90,7 +92,8 @@ def backtest(
             cut_short = "limits.backtest_bytes" if is_too_large else "limits.backtest_seconds"
             break
         with _LARGE_DOCUMENT if rows[-1].size > _LARGE_BYTES else nullcontext():
-            answers = _matches(queries, tested, rows, select)
+            answers, error = _matches(queries, tested, rows, select, unreadable)
+        reason = reason or error
         for row, found in zip(rows, answers, strict=True):
             tried, undecided, since = tried + 1, undecided + (found is None), row.received_at
             total, fitting = per_day.get(since.date(), (0, 0))
@@ -100,7 +103,8 @@ def backtest(
         if any(answers) and is_enough():
             break
     shown = queries.documents(numbers=matched[:_SHOWN], limit=_SHOWN)
-    return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, undecided)
+    faults = (undecided, reason, unreadable.found, unreadable.cut_short)
+    return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, *faults)
 
 
 def _batches(rows: Iterable[Any], most: int) -> Iterator[list[Any]]:
@@ -116,8 +120,10 @@ def _batches(rows: Iterable[Any], most: int) -> Iterator[list[Any]]:
         yield batch
 
 
-def _matches(queries: Queries, draft: Alone, rows: Sequence[Any], select: Select) -> list[bool | None]:
-    """Whether each stored document would have notified; None if the draft cannot be evaluated on it."""
+def _matches(
+    queries: Queries, draft: Alone, rows: Sequence[Any], select: Select, unreadable: UnreadableTally
+) -> tuple[list[bool | None], str | None]:
+    """Whether each stored document would have notified, or None if the draft fails on it; and the first such error."""
     documents = [
         Document(
             str(row.number),
@@ -128,10 +134,12 @@ def _matches(queries: Queries, draft: Alone, rows: Sequence[Any], select: Select
         for row in rows
     ]
     found = draft.match(documents)
+    unreadable.add(documents)
     failed = {letter.document_id for letter in found.letters}
-    return [
+    answers = [
         None if each.document_id in failed else bool(select(each, found.ids[each.document_id])) for each in documents
     ]
+    return answers, next((letter.message for letter in found.letters), None)
 
 
 def over_budget(queries: Queries, draft: Subscription) -> int:
@@ -231,14 +239,15 @@ def misplaced(
 def warnings(
     queries: Queries, limits: RequestLimits, subscription: Subscription, area: str | None, references: References
 ) -> list[str]:
-    """A warning if a subscription would have told of none of the stored documents; joins are not tried."""
+    """Warnings if a subscription matches none of the stored documents, or cannot read values; joins are not tried."""
     if subscription.language == "xscl":
         return []
     places = None if area is None else _Places(area, references)
     note, is_enough = (_all, lambda: True) if places is None else (places.note, places.is_enough)
     found = backtest(queries, limits, subscription, _TRIED_FOR_WARNING, note, is_enough)
+    unreadable = [str(each) for each in found.unreadable]
     if found.matched or not found.tried:
         hint = None if places is None else places.hint()
-        return [] if hint is None else [hint]
+        return [*([] if hint is None else [hint]), *unreadable]
     where = "" if subscription.stream is None else f" of the stream {subscription.stream}"
-    return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats])]
+    return ["; ".join([f"it matches none of the last {found.tried:,} documents{where}", *found.caveats]), *unreadable]

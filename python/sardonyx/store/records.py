@@ -7,6 +7,7 @@ from datetime import date, datetime, timedelta
 
 from sardonyx.model import DeadLetter, Subscription
 from sardonyx.store.subscriptions import Delivery
+from sardonyx.subscriptions.unreadable import CUT_SHORT, Unreadable
 
 __all__ = [
     "Attempt",
@@ -307,6 +308,20 @@ class Backtest:
     """The setting whose limit ended the backtest early."""
     undecided: int = 0
     """On how many documents the draft could not be evaluated, for example because of `cost_limit`."""
+    undecided_reason: str | None = None
+    """The error on the newest of these."""
+    unreadable: tuple[Unreadable, ...] = ()
+    """The values that the draft could not read, such as `1,5` where it compares a number."""
+    unsearched: int = 0
+    """In how many documents the search for unreadable values reached its limit."""
+
+    @property
+    def faults(self) -> list[str]:
+        """What the draft could not read or evaluate, each with an example, for messages."""
+        found = [str(each) for each in self.unreadable]
+        if self.unsearched:
+            found.append(f"{CUT_SHORT} in {self.unsearched:,} of the documents")
+        return found if self.undecided_reason is None else [*found, f"error: {self.undecided_reason}"]
 
     @property
     def caveats(self) -> list[str]:

@@ -66,7 +66,7 @@ class Defaults:
     stream: str | None = None
     """The stream of subscriptions without one."""
     ignore_namespaces: bool = False
-    """For filters that do not say; transformations and joins always compare whole names."""
+    """Whether all queries compare only local names."""
     filter_namespaces: Namespaces | None = None
     """What filters get in place of `namespaces`."""
 
@@ -212,8 +212,8 @@ def apply_defaults(table: pa.Table, defaults: Defaults | None) -> pa.Table:
     if defaults is None or defaults == Defaults():
         return table
     columns = {name: table.column(name) for name in table.column_names}
-    filters = are_filters(columns["language"])
     if defaults.filter_namespaces is not None:
+        filters = are_filters(columns["language"])
         filled = pc.fill_null(columns["namespaces"], _json_of(defaults.filter_namespaces))
         columns["namespaces"] = pc.if_else(filters, filled, columns["namespaces"])
     if defaults.namespaces is not None:
@@ -221,8 +221,7 @@ def apply_defaults(table: pa.Table, defaults: Defaults | None) -> pa.Table:
     if defaults.stream is not None:
         columns["stream"] = pc.fill_null(columns["stream"], defaults.stream)
     if defaults.ignore_namespaces:
-        # What a row says itself stays, so that the core refuses it where it contradicts the language.
-        columns["ignore_namespaces"] = pc.or_(columns["ignore_namespaces"], filters)
+        columns["ignore_namespaces"] = pa.repeat(True, table.num_rows)
     return pa.table(columns)
 
 

@@ -4,7 +4,8 @@
 //! [`xpath`] parses XPath 1.0 and evaluates all languages, [`xquery`] parses XQuery and XPath 3.1, [`xscl`] parses joins,
 //! [`pattern`] says what a query asks of a document, [`paths`] and [`predicates`] find what a document shares with many
 //! subscriptions, [`index`] keeps a population of subscriptions, [`matcher`] answers which of them a document satisfies,
-//! [`schema`] is what a DTD says of documents, [`relational`] makes rows of documents for databases that match.
+//! [`schema`] is what a DTD says of documents, [`relational`] makes rows of documents for databases that match,
+//! [`timestamps`] reads event times, and [`readings`] finds the values that filters cannot read.
 #![deny(unsafe_code)]
 
 pub mod budget;
@@ -18,10 +19,12 @@ pub mod pattern;
 pub mod population;
 pub mod predicates;
 pub mod projection;
+pub mod readings;
 pub mod relational;
 pub mod restructuring;
 pub mod schema;
 pub mod subscriptions;
+pub mod timestamps;
 pub mod transform;
 pub mod xpath;
 pub mod xquery;

@@ -6,7 +6,7 @@ use arrow_array::types::Int64Type;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyInt;
-use sardonyx_core::join::time::MOMENTS;
+use sardonyx_core::timestamps::{self, MOMENTS};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The time of this machine.
@@ -17,6 +17,14 @@ pub(crate) fn clock() -> i64 {
 /// An arrival that was given, or else the clock. One beyond the years 1 to 9999 counts as the nearest within them.
 pub(crate) fn or_clock(arrival: Option<i64>) -> i64 {
     arrival.map_or_else(clock, |given| given.clamp(*MOMENTS.start(), *MOMENTS.end()))
+}
+
+/// Reads a time from text, as microseconds since 1970.
+#[pyfunction]
+#[pyo3(signature = (text, small_numbers=true))]
+pub(crate) fn parse_timestamp(text: &str, small_numbers: bool) -> PyResult<i64> {
+    let time = if small_numbers { timestamps::parse_timestamp(text) } else { timestamps::parse_date(text) };
+    time.map_err(|error| PyValueError::new_err(error.to_string()))
 }
 
 /// The arrivals of a batch, as Python gives them.

@@ -3,6 +3,7 @@
 mod extraction;
 mod matching;
 pub(crate) mod parts;
+pub(crate) mod readings;
 
 use self::extraction::FirstNode;
 use self::matching::Named;

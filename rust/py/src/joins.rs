@@ -31,6 +31,7 @@ use sardonyx_core::join::session::{Given, How, Session, Unreadable};
 use sardonyx_core::join::state::Settings;
 use sardonyx_core::join::time::Clocks;
 use sardonyx_core::subscriptions;
+use sardonyx_core::xpath::alternatives::IGNORING;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -162,7 +163,7 @@ impl Columns {
 impl JoinState {
     #[new]
     #[pyo3(signature = (*, lateness_us, ahead_us, state_bytes, memory_bytes, results, cost_limit, ahead_us_by_stream=None,
-                        timestamps=None, namespaces=None))]
+                        timestamps=None, namespaces=None, ignore_namespaces=false))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn new(
         py: Python<'_>,
@@ -175,14 +176,16 @@ impl JoinState {
         ahead_us_by_stream: Option<BTreeMap<String, i64>>,
         timestamps: Option<BTreeMap<String, String>>,
         namespaces: Option<&Bound<'_, PyMapping>>,
+        ignore_namespaces: bool,
     ) -> PyResult<JoinState> {
         let ahead_us_by_stream = ahead_us_by_stream.unwrap_or_default();
         let settings =
             Settings { lateness_us, ahead_us, ahead_us_by_stream, state_bytes, memory_bytes, results, cost_limit };
         let pairs = crate::document::namespaces(namespaces)?;
+        let bindings = if ignore_namespaces { vec![IGNORING] } else { borrow(&pairs) };
         let mut clocks = Clocks::default();
         for (stream, text) in timestamps.unwrap_or_default() {
-            clocks.declare(&stream, &text, &borrow(&pairs)).map_err(|error| {
+            clocks.declare(&stream, &text, &bindings).map_err(|error| {
                 let mut fields = Fields::from(error);
                 fields.message = format!("the timestamp of stream {stream:?}: {}", fields.message);
                 fields.kind = "settings".into();

@@ -35,6 +35,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<document::Document>()?;
     module.add_class::<index::Index>()?;
+    module.add_class::<index::readings::Readings>()?;
     module.add_class::<index::View>()?;
     module.add_class::<join_buckets::JoinBucket>()?;
     module.add_class::<join_buckets::JoinPlan>()?;
@@ -46,6 +47,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<splitter::Splitter>()?;
     module.add_function(wrap_pyfunction!(document::decode, module)?)?;
     module.add_function(wrap_pyfunction!(document::container_format, module)?)?;
+    module.add_function(wrap_pyfunction!(arrivals::parse_timestamp, module)?)?;
     module.add_function(wrap_pyfunction!(index::check, module)?)?;
     module.add_function(wrap_pyfunction!(index::parts::selected_parts, module)?)?;
     module.add_function(wrap_pyfunction!(conditions::conditions, module)?)?;

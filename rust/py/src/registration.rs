@@ -109,8 +109,8 @@ impl Columns {
             return Err(invalid("subscription_id and query must both be given"));
         };
         let language = match field(&self.languages, row) {
-            None | Some("xpath") => return Ok((id, query, Language::XPath)),
-            Some("xpath3") => return Ok((id, query, Language::XPath3)),
+            None | Some("xpath") => Language::XPath,
+            Some("xpath3") => Language::XPath3,
             Some("xquery") => Language::XQuery,
             Some("xscl") => Language::Xscl,
             Some(other) => {
@@ -121,9 +121,6 @@ impl Columns {
                 return Err(Fields::new("unsupported", message));
             }
         };
-        if flag(&self.ignore_namespaces, row) {
-            return Err(invalid("ignore_namespaces is for filters; transformations and joins compare whole names"));
-        }
         Ok((id, query, language))
     }
 }

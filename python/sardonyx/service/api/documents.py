@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
@@ -13,7 +12,7 @@ from sardonyx.model import is_unicode
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.account import Account
-from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState
+from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState, Time
 from sardonyx.service.api.uploads import Upload
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.formats.identity import causal_order
@@ -31,7 +30,7 @@ _UNSAFE = {
 }
 
 Stream = Annotated[str, Path(min_length=1, max_length=200, description="The stream.")]
-Timestamp = Annotated[datetime | None, Query(description="The event time, for joins.")]
+Timestamp = Annotated[Time | None, Query(description="The event time, for joins.")]
 
 
 def fields_of(published: Published) -> dict[str, Any]:

@@ -5,14 +5,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from datetime import datetime
 from itertools import islice
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import from_json
 
-from sardonyx.model import Document
+from sardonyx.model import Document, parse_time
 from sardonyx.service.problems import Problem
 
 __all__ = ["MEDIA_TYPES", "count_lines", "read_lines"]
@@ -51,7 +50,7 @@ def read_lines(body: bytes, stream: str, document_bytes: int) -> Iterator[Docume
                 raise ValueError(f"unknown field {next(iter(fields))[:100]!r}")
             if payload is None and not name:
                 raise KeyError
-            yield Document(name or "", payload, stream, None if moment is None else datetime.fromisoformat(moment))
+            yield Document(name or "", payload, stream, None if moment is None else parse_time(str(moment)))
         except (ValueError, TypeError, AttributeError, KeyError, RecursionError) as error:
             reason = "`payload` is missing" if isinstance(error, KeyError) else str(error)
             number = body.count(b"\n", 0, start) + 1

@@ -6,15 +6,17 @@ import json
 from datetime import date, datetime, timedelta
 from typing import Annotated, Any, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, NonNegativeFloat, PositiveFloat
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeFloat, PositiveFloat
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Subscription
+from sardonyx.model import Subscription, parse_time
 from sardonyx.store import Delivery
 from sardonyx.store.records import StoredSubscription
 
 Number = Annotated[int, Field(ge=0, lt=2**63)]
 """A place in the store."""
+Time = Annotated[datetime, BeforeValidator(lambda given: parse_time(str(given)))]
+"""A time in any of the forms that event times may have."""
 
 
 class Model(BaseModel):
@@ -34,7 +36,7 @@ class Draft(Model):
         default=None, description="Prefixes with their URIs. Without any the stream's profile gives them."
     )
     stream: str | None = Field(default=None, description="The only stream whose documents it receives.")
-    ignore_namespaces: bool = Field(default=False, description="Whether a filter compares local names only.")
+    ignore_namespaces: bool = Field(default=False, description="Whether the query compares local names only.")
     notify_empty: bool = Field(default=False, description="Whether a transformation that selects nothing notifies too.")
 
     def subscription(self, subscription_id: str) -> Subscription:
@@ -287,7 +289,7 @@ class Question(Model):
     document: Number | None = Field(default=None, description="The number of a stored document.")
     payload: str | None = Field(default=None, description="Or any document.")
     stream: str | None = Field(default=None, description="The stream of `payload`.")
-    arrival: datetime | None = Field(
+    arrival: Time | None = Field(
         default=None, description="The value of `current-dateTime()` for `payload`; by default now."
     )
     area: dict[str, Any] | None = Field(default=None, description="The area of `draft`, as GeoJSON.")
@@ -317,7 +319,9 @@ class ExplanationState(Model):
     parts: list[PartState] = Field(description="Its parts, outer ones before their inner ones.")
     result: str | None = Field(description="The result of a transformation.")
     error: str | None = Field(description="Why it could not be evaluated.")
-    hints: list[str] = Field(default=[], description="Look-alike characters that may be why it does not match.")
+    hints: list[str] = Field(
+        default=[], description="Values that it cannot read, and look-alike characters that may be why it misses."
+    )
 
 
 class Test(Model):
@@ -336,6 +340,25 @@ class DayState(Model):
     matched: Number = Field(description="How many of these matched.")
 
 
+class UnreadableValueState(Model):
+    """One value that a draft could not read."""
+
+    value: str = Field(description="Its first 80 characters.")
+    path: str = Field(description="The node that it is the value of, or that it was computed at.")
+    document: Number = Field(description="The number of its document.")
+    advice: str | None = Field(description="What to write so that the value is read, if that is known.")
+
+
+class UnreadableState(Model):
+    """The values that a draft could not read at nodes of one name, for one reason."""
+
+    name: str = Field(description="The name of the nodes.", examples=["@value"])
+    problem: str = Field(description="What is wrong with each value.", examples=["is not a number in XPath 1.0"])
+    values: Number = Field(description="How many values there are.")
+    documents: Number = Field(description="How many documents have any.")
+    examples: list[UnreadableValueState] = Field(description="Up to five different values.")
+
+
 class BacktestState(Model):
     """What a draft would have matched."""
 
@@ -345,6 +368,11 @@ class BacktestState(Model):
     per_day: list[DayState] = Field(description="The counts per day.")
     cut_short: str | None = Field(default=None, description="The setting whose limit ended the backtest early, if any.")
     undecided: Number = Field(default=0, description="Documents on which the draft could not be evaluated, if any.")
+    undecided_reason: str | None = Field(default=None, description="The error on the newest of these.")
+    unreadable: list[UnreadableState] = Field(default=[], description="Values that the draft could not read, if any.")
+    unsearched: Number = Field(
+        default=0, description="Documents in which the search for unreadable values reached its limit, if any."
+    )
 
 
 class KeyFields(Model):

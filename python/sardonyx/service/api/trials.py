@@ -13,8 +13,9 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
-from sardonyx.service.api.models import BacktestState, ExplanationState, Question, Test
+from sardonyx.service.api.models import BacktestState, ExplanationState, Question, Test, UnreadableState
 from sardonyx.service.problems import documented
+from sardonyx.subscriptions.unreadable import Unreadable
 
 __all__ = ["router"]
 
@@ -56,9 +57,19 @@ def router() -> APIRouter:
         draft = test.draft.subscription("draft")
         found = account.backtest(draft, documents=test.documents, area=_text(test.area), payloads=False)
         days = [{"day": day, "tried": tried, "matched": matched} for day, (tried, matched) in found.per_day.items()]
-        return {**{name: getattr(found, name) for name in BacktestState.model_fields}, "per_day": days}
+        fields = {name: getattr(found, name) for name in BacktestState.model_fields}
+        return {**fields, "per_day": days, "unreadable": [_unreadable(each) for each in found.unreadable]}
 
     return routes
+
+
+def _unreadable(found: Unreadable) -> dict[str, Any]:
+    """In a backtest, the id of a document is its number."""
+    examples = [
+        {"value": each.value, "path": each.path, "document": each.document_id, "advice": each.advice}
+        for each in found.examples
+    ]
+    return {**{name: getattr(found, name) for name in UnreadableState.model_fields}, "examples": examples}
 
 
 def _text(area: dict[str, Any] | None) -> str | None:

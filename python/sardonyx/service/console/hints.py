@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sardonyx.model import FILTER_LANGUAGES, Subscription
+from sardonyx.model import Subscription
 from sardonyx.service import backtesting
 from sardonyx.service.account import Account
 from sardonyx.service.console.rendering import counted
@@ -33,8 +33,10 @@ def why_none(account: Account, draft: Subscription, area: str | None, backtest: 
     )
     if elsewhere is not None or backtest.matched:
         return elsewhere
-    if draft.language in FILTER_LANGUAGES and not draft.ignore_namespaces:
+    if not draft.ignore_namespaces:
         others = account.backtest(replace(draft, ignore_namespaces=True), payloads=False).matched
         if others:
             return f"{counted(others, 'document')} would match if namespaces were ignored. Is a prefix missing?"
+    if backtest.unreadable:
+        return None  # the page names the values
     return "Is the spelling right? Names and values are case-sensitive and must match exactly."

@@ -54,7 +54,8 @@ pub struct Derived {
 pub enum Refusal {
     /// It is late.
     #[error(
-        "the timestamp {} is before the watermark {}: the document is late and joins nothing",
+        "the timestamp {} is before the watermark {}: the document is late and joins nothing. If it repeats an \
+         earlier document, nothing is lost; otherwise raise JoinSettings.lateness",
         written(*time), written(*watermark)
     )]
     Late {

@@ -1,18 +1,19 @@
 //! Timestamps of documents, in microseconds of UTC.
 
 use crate::document::Document;
+use crate::timestamps::parse_timestamp;
 use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
 use crate::xpath::error::XPathError;
 use crate::xpath::evaluate::{Evaluator, NodeRef};
 use crate::xpath::parser::{Parser, QueryLimits, StaticContext};
 use crate::xpath::symbols::{DocumentSymbols, Symbols};
-use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat};
+use chrono::{DateTime, SecondsFormat};
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
-/// The timestamps that documents may have: the years 1 to 9999, which ISO 8601 and Python can write. No difference of
-/// two overflows.
-pub const MOMENTS: RangeInclusive<i64> = -62_135_596_800_000_000..=253_402_300_799_999_999;
+pub use crate::timestamps::MOMENTS;
+
+/// How much of a text that is no timestamp an error repeats.
+const SHOWN_CHARACTERS: usize = 100;
 
 /// Where the documents of streams say when they happened.
 #[derive(Debug, Default)]
@@ -61,24 +62,14 @@ impl Clocks {
         Some(match evaluator.value(query, &constants, NodeRef::ROOT) {
             Ok(value) => {
                 let text = evaluator.to_text(&value);
-                parse_timestamp(&text).ok_or_else(|| {
-                    format!(
-                        "{} gives {text:?}, which is no timestamp: ISO 8601, RFC 2822 or seconds since 1970 are needed, \
-                         of the years 1 to 9999",
-                        clock.text
-                    )
+                parse_timestamp(&text).map_err(|error| {
+                    let shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
+                    format!("{} gives {shown:?}, which {error}", clock.text)
                 })
             }
             Err(error) => Err(error.to_string()),
         })
     }
-}
-
-/// A timestamp in microseconds of UTC: ISO 8601 (`2014-04-24T11:58:20.5Z`, without a zone UTC, a date alone its
-/// midnight), RFC 2822 (`Thu, 24 Apr 2014 11:58:20 GMT`), or seconds since 1970 as a decimal number. None also for what
-/// is not one of [`MOMENTS`].
-pub fn parse_timestamp(text: &str) -> Option<i64> {
-    parse_any(text.trim()).filter(|time| MOMENTS.contains(time))
 }
 
 /// A timestamp as people read it.
@@ -107,70 +98,9 @@ pub fn duration(time: i64) -> String {
     format!("{}{}", if time < 0 { "-" } else { "" }, parts.join(" "))
 }
 
-fn parse_any(text: &str) -> Option<i64> {
-    if let Ok(time) = DateTime::parse_from_rfc3339(text) {
-        return Some(time.timestamp_micros());
-    }
-    if let Ok(time) = DateTime::parse_from_rfc2822(text) {
-        return Some(time.timestamp_micros());
-    }
-    for form in ["%Y-%m-%dT%H:%M:%S%.f", "%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%dT%H:%M"] {
-        if let Ok(time) = NaiveDateTime::parse_from_str(text, form) {
-            return Some(time.and_utc().timestamp_micros());
-        }
-    }
-    for form in ["%Y-%m-%dT%H:%M:%S%.f%z", "%Y-%m-%d %H:%M:%S%.f%z", "%Y-%m-%dT%H:%M%z"] {
-        if let Ok(time) = DateTime::parse_from_str(text, form) {
-            return Some(time.timestamp_micros());
-        }
-    }
-    if let Ok(date) = NaiveDate::parse_from_str(text, "%Y-%m-%d") {
-        return Some(date.and_time(NaiveTime::MIN).and_utc().timestamp_micros());
-    }
-    decimal_seconds(text)
-}
-
-/// `12.5` as microseconds; finer parts are cut off.
-fn decimal_seconds(text: &str) -> Option<i64> {
-    let (sign, digits) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-    let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-    let all_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !all_digits(whole) || !all_digits(part) {
-        return None;
-    }
-    let fraction: String = part.chars().chain(std::iter::repeat('0')).take(6).collect();
-    let micros = whole.parse::<i64>().ok()?.checked_mul(1_000_000)?.checked_add(fraction.parse().ok()?)?;
-    Some(sign * micros)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn timestamps_of_every_form_are_read() {
-        let noon = 1_398_340_800_000_000;
-        for text in [
-            "2014-04-24T12:00:00Z",
-            "2014-04-24T14:00:00+02:00",
-            " 2014-04-24T12:00:00 ",
-            "2014-04-24T12:00:00.000000",
-            "2014-04-24 12:00:00",
-            "2014-04-24T12:00",
-            "2014-04-24T14:00:00+0200",
-            "Thu, 24 Apr 2014 12:00:00 GMT",
-            "Thu, 24 Apr 2014 14:00:00 +0200",
-            "1398340800",
-            "1398340800.0",
-        ] {
-            assert_eq!(parse_timestamp(text), Some(noon), "{text}");
-        }
-        assert_eq!(parse_timestamp("2014-04-24"), Some(noon - 12 * 3600 * 1_000_000));
-        assert_eq!(parse_timestamp("-0.000001"), Some(-1));
-        for text in ["", "soon", "2014-13-01", "1e3", "99999999999999999999", ".5"] {
-            assert_eq!(parse_timestamp(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn durations_are_for_people() {
@@ -182,19 +112,6 @@ mod tests {
             (2_500_000, "2 s 500 ms"),
         ] {
             assert_eq!(duration(time), text);
-        }
-    }
-
-    #[test]
-    fn timestamps_are_of_the_years_that_can_be_written() {
-        for (text, time) in [("0001-01-01", *MOMENTS.start()), ("9999-12-31T23:59:59.999999Z", *MOMENTS.end())] {
-            assert_eq!(parse_timestamp(text), Some(time));
-            assert_eq!(parse_timestamp(&written(time)), Some(time));
-        }
-        for text in
-            ["0000-12-31", "9999-12-31T23:59:59-01:00", "-62135596800.000001", "9223372036854", "-9223372036854"]
-        {
-            assert_eq!(parse_timestamp(text), None, "{text}");
         }
     }
 }

@@ -93,7 +93,7 @@ fn filter(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
 
 fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
     let module =
-        xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: given.namespaces, limits })?;
+        xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: &given.bindings(), limits })?;
     let mut symbols = Symbols::default();
     let filters = if given.notify_empty { None } else { transform::filters_of(&module, &mut symbols) };
     let needs = projection::needs(&module);
@@ -119,7 +119,7 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refu
 /// It needs whole documents: the name of a notification has the places of nodes in their documents.
 fn join(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
     let query =
-        xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: given.namespaces, limits })?;
+        xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: &given.bindings(), limits })?;
     let blocks: Vec<String> = query.blocks.iter().map(join::filter_of).collect();
     // What is longer than a query may be stands for any document.
     Ok(filter(&Given { query: &any_of(&blocks), language: Language::XPath, ..*given }, limits).unwrap_or_default())

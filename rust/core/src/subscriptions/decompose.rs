@@ -58,7 +58,7 @@ fn filter(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal>
 
 fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal> {
     let module =
-        xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: given.namespaces, limits })?;
+        xquery::parser::parse(given.query, &xquery::parser::StaticContext { namespaces: &given.bindings(), limits })?;
     let mut found = Decomposed::default();
     let filters = if given.notify_empty { None } else { transform::filters_of(&module, &mut found.symbols) };
     match filters {
@@ -76,7 +76,7 @@ fn transformation(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, 
 }
 
 fn join(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal> {
-    let namespaces = given.namespaces;
+    let namespaces = &*given.bindings();
     let query = xscl::parser::parse(given.query, &xquery::parser::StaticContext { namespaces, limits })?;
     let mut found = Decomposed::default();
     let mut parser = Parser::default();

@@ -22,6 +22,7 @@ use crate::population::{CapacityError, Segment};
 use crate::schema::Schema;
 use crate::transform::segment::Compiling;
 use crate::transform::{self, Transformations};
+use crate::xpath::alternatives::is_ignoring;
 use crate::xpath::ast::Query;
 use crate::xpath::display::query_text;
 use crate::xpath::symbols::{NameTest, SymbolTable};
@@ -59,7 +60,7 @@ pub struct Known<'v> {
     pub query: Cow<'v, str>,
     /// The prefixes of its query and their URIs.
     pub namespaces: Cow<'v, [(String, String)]>,
-    /// Whether a filter compares local names only.
+    /// Whether its name tests compare local names only.
     pub ignore_namespaces: bool,
     /// The stream it reads; none: all.
     pub stream: Option<&'v str>,
@@ -182,8 +183,8 @@ impl View {
             return Some(Known {
                 language: Language::XQuery,
                 query: Cow::Borrowed(&*subscriber.query),
-                namespaces: Cow::Borrowed(&*subscriber.namespaces),
-                ignore_namespaces: false,
+                namespaces: as_given(&subscriber.namespaces),
+                ignore_namespaces: is_ignoring(&subscriber.namespaces),
                 stream: subscriber.stream.as_deref(),
                 notify_empty: subscriber.notify_empty,
             });
@@ -192,8 +193,8 @@ impl View {
             return Some(Known {
                 language: Language::Xscl,
                 query: Cow::Borrowed(&*subscription.query),
-                namespaces: Cow::Borrowed(&*subscription.namespaces),
-                ignore_namespaces: false,
+                namespaces: as_given(&subscription.namespaces),
+                ignore_namespaces: is_ignoring(&subscription.namespaces),
                 stream: subscription.stream.as_deref(),
                 notify_empty: false,
             });
@@ -212,6 +213,11 @@ impl View {
             notify_empty: false,
         })
     }
+}
+
+/// The stored bindings of a transformation or join, without the one that stands for `ignore_namespaces`.
+fn as_given(bindings: &[(String, String)]) -> Cow<'_, [(String, String)]> {
+    Cow::Borrowed(&bindings[usize::from(is_ignoring(bindings))..])
 }
 
 /// Whether a filter has to be parsed with `ignore_namespaces`; `xpath3` writes such names as `*:name`.

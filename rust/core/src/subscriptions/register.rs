@@ -7,6 +7,7 @@ use crate::join;
 use crate::population::{self, CapacityError};
 use crate::transform::bulk::{Unparsed, parse_all};
 use crate::transform::segment::Segment as Plans;
+use crate::xpath::alternatives::IGNORING;
 use crate::xpath::ast::Query;
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::{QueryLimits, StaticContext};
@@ -16,6 +17,7 @@ use crate::xquery::error::XQueryError;
 use crate::xscl;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use std::borrow::Cow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Instant;
@@ -77,7 +79,7 @@ pub struct Given<'a> {
     pub query: &'a str,
     /// Prefixes and URIs.
     pub namespaces: &'a [(&'a str, &'a str)],
-    /// Whether a filter compares local parts of names only.
+    /// Whether its name tests compare local parts of names only.
     pub ignore_namespaces: bool,
     /// The stream it reads; none: all.
     pub stream: Option<&'a str>,
@@ -85,7 +87,12 @@ pub struct Given<'a> {
     pub notify_empty: bool,
 }
 
-impl Given<'_> {
+impl<'a> Given<'a> {
+    /// The bindings with which it is parsed and stored as a transformation or join.
+    pub(super) fn bindings(&self) -> Cow<'a, [(&'a str, &'a str)]> {
+        if self.ignore_namespaces { [&[IGNORING], self.namespaces].concat().into() } else { self.namespaces.into() }
+    }
+
     /// Compiles it as a filter.
     pub(super) fn compile<'c>(
         &self,
@@ -178,13 +185,15 @@ impl Subscriptions {
     }
 
     fn plans_of(&self, rows: &[&Given<'_>]) -> (Plans, Refused) {
+        let bindings: Vec<_> = rows.iter().map(|row| row.bindings()).collect();
         let unparsed: Vec<Unparsed<'_>> = rows
             .iter()
-            .map(|row| Unparsed {
+            .zip(&bindings)
+            .map(|(row, namespaces)| Unparsed {
                 row: row.row,
                 id: row.id,
                 query: row.query,
-                namespaces: row.namespaces,
+                namespaces,
                 stream: row.stream,
                 notify_empty: row.notify_empty,
             })
@@ -202,9 +211,10 @@ impl Subscriptions {
     fn add_joins(&self, next: &mut join::Population, rows: &[&Given<'_>]) -> Refused {
         let mut refused: Refused = Vec::new();
         for row in rows {
-            let context = xquery::parser::StaticContext { namespaces: row.namespaces, limits: self.compiling.limits };
+            let bindings = row.bindings();
+            let context = xquery::parser::StaticContext { namespaces: &bindings, limits: self.compiling.limits };
             let outcome = xscl::parser::parse(row.query, &context).map_err(Refusal::from).and_then(|parsed| {
-                let namespaces = row.namespaces.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
+                let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
                 Ok(next.add(join::Registration {
                     id: Arc::from(row.id),
                     query: Arc::from(row.query),

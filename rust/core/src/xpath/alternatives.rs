@@ -22,6 +22,17 @@ const ENDS: [char; 2] = [WHOLE, BEGINNING];
 /// Stands for any namespace, and for none.
 pub const ANY: &str = "\u{2}";
 
+/// As the first binding of a transformation or join, this makes every name test accept any namespace. The option
+/// `ignore_namespaces` takes this form so that it is stored and compared wherever the bindings are. No query can write
+/// the prefix.
+pub const IGNORING: (&str, &str) = (ANY, ANY);
+
+/// Whether bindings begin with [`IGNORING`].
+#[inline]
+pub fn is_ignoring<S: AsRef<str>>(bindings: &[(S, S)]) -> bool {
+    bindings.first().is_some_and(|(prefix, uri)| (prefix.as_ref(), uri.as_ref()) == IGNORING)
+}
+
 /// What a prefix is bound to that stands for these URIs; a `*` at the end of one stands for whatever may follow, and an
 /// empty one for names in no namespace.
 ///

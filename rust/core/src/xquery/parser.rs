@@ -8,7 +8,7 @@ use super::calls::passes_on;
 use super::error::{XQueryError, XQueryErrorKind};
 use crate::document::chars::{find_forbidden, name_run};
 use crate::document::{XML_URI, XMLNS_URI};
-use crate::xpath::alternatives::{in_words, is_several};
+use crate::xpath::alternatives::{in_words, is_ignoring, is_several};
 use crate::xpath::parser::QueryLimits;
 use std::borrow::Cow;
 
@@ -109,6 +109,8 @@ pub(super) struct Parser<'t> {
     pub(super) has_focus: bool,
     /// In a join: the variables that the constructor does not bind, with the places of their first uses.
     pub(super) free: Vec<(Name, usize)>,
+    /// For each call whose pattern, flags or replacement is computed, inner calls first: the places of its arguments.
+    pub(super) pattern_calls: Vec<Vec<usize>>,
 }
 
 impl<'t> Parser<'t> {
@@ -118,7 +120,7 @@ impl<'t> Parser<'t> {
             text,
             at: 0,
             dialect: Dialect::XQuery,
-            ignore_namespaces: false,
+            ignore_namespaces: is_ignoring(context.namespaces),
             limits: context.limits,
             depth: 0,
             reach: 0,
@@ -136,6 +138,7 @@ impl<'t> Parser<'t> {
             in_join: false,
             has_focus: false,
             free: Vec::new(),
+            pattern_calls: Vec::new(),
         }
     }
 
@@ -171,6 +174,7 @@ impl<'t> Parser<'t> {
             constructed: Vec::new(),
             document_uri: None,
             free: Vec::new(),
+            pattern_calls: Vec::new(),
             ..*self
         }
     }

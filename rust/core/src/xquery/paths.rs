@@ -4,6 +4,7 @@ use super::ast::{Axis, Expr, Name, NodeTest, Step};
 use super::error::XQueryErrorKind;
 use super::joined::leaves_subtree;
 use super::parser::{Dialect, Parsed, Parser};
+use crate::xpath::alternatives::ANY;
 use crate::xpath::parser::steps::axis_named;
 
 /// What one step of a path is.
@@ -229,9 +230,10 @@ impl<'t> Parser<'t> {
     fn tested_name(&mut self, is_element: bool) -> Parsed<Name> {
         if self.ignore_namespaces && !self.rest().starts_with("Q{") {
             let (prefix, local) = self.qname("a name")?;
-            return Ok(Name { prefix: prefix.into(), uri: "".into(), local: local.into() });
+            return Ok(Name { prefix: prefix.into(), uri: ANY.into(), local: local.into() });
         }
-        self.expanded_name("a name", is_element)
+        let name = self.expanded_name("a name", is_element)?;
+        Ok(if self.ignore_namespaces { Name { uri: ANY.into(), ..name } } else { name })
     }
 
     pub(super) fn node_test(&mut self, axis: Axis) -> Parsed<NodeTest> {
@@ -248,7 +250,7 @@ impl<'t> Parser<'t> {
         if let Some(uri) = self.braced_uri()? {
             if self.byte(0) == b'*' {
                 self.at += 1;
-                return Ok(NodeTest::Namespace(uri.into()));
+                return Ok(if self.ignore_namespaces { NodeTest::Any } else { NodeTest::Namespace(uri.into()) });
             }
             self.at = start;
             return Ok(NodeTest::Name(self.tested_name(is_element)?));
@@ -256,8 +258,10 @@ impl<'t> Parser<'t> {
         let word = self.ncname("a step")?;
         if self.rest().starts_with(":*") {
             self.at += 2;
-            let uri = if self.ignore_namespaces { "" } else { self.bound(word, start)? };
-            return Ok(NodeTest::Namespace(uri.into()));
+            if self.ignore_namespaces {
+                return Ok(NodeTest::Any);
+            }
+            return Ok(NodeTest::Namespace(self.bound(word, start)?.into()));
         }
         let after = self.at;
         self.skip();

@@ -46,7 +46,7 @@ impl Answers {
 /// What is found out about a document of a batch: matches, results of transformations, and which targets want it.
 type Found = (Matches, Vec<Transformed>, Option<Matches>);
 
-fn present<'a>(rows: &[Row<'a>]) -> Vec<DocumentInput<'a>> {
+pub(super) fn present<'a>(rows: &[Row<'a>]) -> Vec<DocumentInput<'a>> {
     let present = rows.iter().filter_map(|row| match row {
         Row::Present(input) => Some(*input),
         _ => None,

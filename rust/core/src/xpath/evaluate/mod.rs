@@ -89,7 +89,7 @@ impl<'d> Evaluator<'d> {
         Evaluator {
             document,
             symbols,
-            meter: Meter { cost: 0, limit: cost_limit },
+            meter: Meter::new(cost_limit),
             ids: None,
             namespaces: Map::default(),
             lists: OnceCell::new(),
@@ -243,6 +243,21 @@ impl<'d> Evaluator<'d> {
                 }
             }
             Ok(Computed::Texts(texts))
+        })
+    }
+
+    /// The value of a subexpression with any item as the context item; none if it ends in a dynamic error.
+    pub(crate) fn items_at(
+        &mut self,
+        query: Query<'d>,
+        expr: ExprId,
+        constants: &[ConstantRef<'d>],
+        item: &Item<'d>,
+    ) -> Result<Option<Sequence<'d>>, EvaluateError> {
+        self.lenient(query, constants, |run| {
+            // It is asked for at item after item.
+            run.nesting = 1;
+            run.focused(item, (1, 1), |run, context| run.sequence(expr, context))
         })
     }
 

@@ -2,6 +2,7 @@
 
 use super::{Finished, Parsing, Predicates};
 use crate::document::XML_URI;
+use crate::xpath::alternatives::{ANY, is_ignoring};
 use crate::xpath::ast::{Axis, CompareOp, Expr, Function, NONE, NodeTest};
 use crate::xpath::error::{XPathError, XPathErrorKind};
 use crate::xpath::lexer::Token;
@@ -89,7 +90,9 @@ impl<'r> Parsing<'r> {
     pub(super) fn node_test(&mut self, axis: Axis) -> Result<NodeTest, XPathError> {
         let test = match self.token {
             Token::Star => NodeTest::Any,
-            Token::PrefixStar(_) if self.context.ignore_namespaces => NodeTest::Any,
+            Token::PrefixStar(_) if self.context.ignore_namespaces || is_ignoring(self.context.namespaces) => {
+                NodeTest::Any
+            }
             Token::PrefixStar(prefix) => {
                 let uri = self.namespace(prefix)?;
                 if axis == Axis::Namespace {
@@ -116,6 +119,8 @@ impl<'r> Parsing<'r> {
     pub(super) fn name_test(&mut self, axis: Axis, prefix: &str, local: &str) -> Result<NodeTest, XPathError> {
         let uri = if self.context.ignore_namespaces {
             None
+        } else if is_ignoring(self.context.namespaces) {
+            (axis != Axis::Namespace).then_some(ANY)
         } else if !prefix.is_empty() {
             Some(self.namespace(prefix)?)
         } else if matches!(axis, Axis::Attribute | Axis::Namespace) {

@@ -1,0 +1,69 @@
+//! Times as people and programs write them, read as microseconds since 1970 in UTC.
+//!
+//! Every event time that arrives as text is read here. A text with two plausible meanings is refused, not guessed.
+
+mod calendar;
+mod numbers;
+#[cfg(test)]
+mod tests;
+
+use std::ops::RangeInclusive;
+
+/// The timestamps that documents may have: the years 1 to 9999, which ISO 8601 and Python can write. No difference of
+/// two overflows.
+pub const MOMENTS: RangeInclusive<i64> = -62_135_596_800_000_000..=253_402_300_799_999_999;
+
+const SECOND: i64 = 1_000_000;
+/// No time is written with more bytes.
+const LONGEST: usize = 200;
+
+/// Why a text is no timestamp. The message follows the quoted text: `"x" is no timestamp: …`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeError {
+    /// It has none of the known forms, or names a day or time that does not exist.
+    #[error(
+        "is no timestamp: write ISO 8601 (2026-05-04T13:30:00Z), RFC 2822 (Mon, 04 May 2026 13:30:00 +0200), \
+         HL7 (20260504133000+0200), or seconds or milliseconds since 1970"
+    )]
+    Unknown,
+    /// It is none of [`MOMENTS`].
+    #[error("is no timestamp of the years 1 to 9999")]
+    OutOfRange,
+    /// It has several meanings: which ones, and what to write instead.
+    #[error("is ambiguous as a timestamp: {0}")]
+    Ambiguous(&'static str),
+}
+
+/// Reads a timestamp. A time without a zone is in UTC, a date alone is its midnight, and digits beyond microseconds are
+/// cut off.
+///
+/// # Errors
+/// If the text is no timestamp, or could be several.
+pub fn parse_timestamp(text: &str) -> Result<i64, TimeError> {
+    let text = text.trim();
+    if text.len() > LONGEST {
+        return Err(TimeError::Unknown);
+    }
+    let time = numbers::parse(text).unwrap_or_else(|| calendar::parse(text))?;
+    if MOMENTS.contains(&time) { Ok(time) } else { Err(TimeError::OutOfRange) }
+}
+
+/// As [`parse_timestamp`], where a date is expected: `0` and `2026` do not count as seconds since 1970.
+///
+/// # Errors
+/// Also for a number of fewer than nine digits that is no date.
+pub fn parse_date(text: &str) -> Result<i64, TimeError> {
+    let text = text.trim();
+    match numbers::split(text) {
+        Some((false, whole, None)) if whole.len() == 8 => {
+            calendar::parse(text).and_then(|time| MOMENTS.contains(&time).then_some(time).ok_or(TimeError::OutOfRange))
+        }
+        Some((_, whole, _)) if whole.len() < 9 => Err(TimeError::Unknown),
+        _ => parse_timestamp(text),
+    }
+}
+
+/// The digits behind a decimal sign as millionths.
+fn millionths(digits: &[u8]) -> i64 {
+    digits.iter().chain(std::iter::repeat(&b'0')).take(6).fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0'))
+}

@@ -1,0 +1,72 @@
+//! `Readings`: which values of documents the subscriptions of an index cannot read.
+
+use super::matching::present;
+use super::{Batch, Index};
+use crate::arrivals::Arrivals;
+use crate::arrow::{Chunks, Row};
+use crate::errors::work;
+use pyo3::prelude::*;
+use sardonyx_core::document::Limits;
+use sardonyx_core::matcher::process_documents;
+use sardonyx_core::readings::{self, Findings, Unreadable};
+
+/// Name, problem, count, examples (value, path, advice) and subscription ids.
+type Values = (String, String, usize, Vec<(String, String, Option<String>)>, Vec<String>);
+
+fn values(Unreadable { name, problem, count, examples, subscription_ids }: Unreadable) -> Values {
+    let examples = examples.into_iter().map(|example| (example.value, example.path, example.advice));
+    (name, problem, count, examples.collect(), subscription_ids)
+}
+
+/// The places where the subscriptions of one moment convert text.
+#[pyclass(frozen, module = "sardonyx._core")]
+#[derive(Debug)]
+pub(crate) struct Readings {
+    readings: readings::Readings,
+    limits: Limits,
+    cost_limit: u64,
+}
+
+#[pymethods]
+impl Readings {
+    #[new]
+    #[pyo3(signature = (index, subscription_id=None))]
+    fn new(py: Python<'_>, index: &Index, subscription_id: Option<&str>) -> PyResult<Readings> {
+        let readings = work(py, || Ok(readings::Readings::new(&index.subscriptions.view(), subscription_id)?))?;
+        Ok(Readings { readings, limits: index.limits.document.clone(), cost_limit: index.cost_limit() })
+    }
+
+    fn __bool__(&self) -> bool {
+        !self.readings.is_empty()
+    }
+
+    #[pyo3(signature = (payloads, streams=None, threads=1, arrivals_us=None))]
+    fn unreadable(
+        &self,
+        py: Python<'_>,
+        payloads: Chunks,
+        streams: Option<Chunks>,
+        threads: usize,
+        arrivals_us: Option<Arrivals>,
+    ) -> PyResult<Vec<(usize, Vec<Values>, bool)>> {
+        let batch = Batch::new(payloads, streams, arrivals_us);
+        work(py, || {
+            batch.read(|rows| {
+                let outcomes = process_documents(
+                    &present(rows),
+                    &self.limits,
+                    threads,
+                    || (),
+                    |(), document, stream| self.readings.find(document, stream, self.cost_limit),
+                    drop,
+                );
+                let numbers = (0..rows.len()).filter(|number| matches!(rows[*number], Row::Present(_)));
+                let found = numbers.zip(outcomes).filter_map(|(number, outcome)| {
+                    let Findings { unreadable, is_cut_short } = outcome.ok().filter(|it| *it != Findings::default())?;
+                    Some((number, unreadable.into_iter().map(values).collect(), is_cut_short))
+                });
+                Ok(found.collect())
+            })
+        })
+    }
+}
