@@ -75,3 +75,19 @@ def test_a_document_that_two_subscriptions_match_is_shown_once():
 )
 def test_results_are_readable(result, text):
     assert readable(result) == text
+
+
+def test_a_digest_says_whether_it_is_shortened():
+    items = [Item(f"Storm {number}", "word " * 100, document_id=str(number)) for number in range(2)]
+    assert "shortened" not in compose(items, Layout(2000, 100))[1]
+    assert compose(items, Layout(600, 100))[1].endswith("…\n\n(shortened)")
+    assert compose(items, Layout(100, 50))[1] == "Storm 0\n\nStorm 1\n\n(shortened)"
+
+
+def test_a_link_is_whole_or_left_out():
+    link = "https://example.org/a/long/path"
+    item = Item("Storm " * 20, f"See {link} for more. " * 9, link)
+    for size in range(40, 400):
+        _, body, _ = compose([item], Layout(size, 0))
+        assert body.startswith("Storm")
+        assert set(re.findall(r"http\S*", body)) == ({link} if size >= 89 else set())

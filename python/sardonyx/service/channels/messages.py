@@ -12,6 +12,8 @@ __all__ = ["TEXT_CHARACTERS", "Item", "Layout", "compose"]
 TEXT_CHARACTERS = 20_000
 """The most of one notification's text that any message shows."""
 _TITLE_CHARACTERS = 150
+_LEAST_TITLE_CHARACTERS = 40
+"""A link is left out if it would leave less of the title."""
 _SHORTENED = "(shortened)"
 """The line that ends a message from which anything is left out."""
 _EXCERPTS = (TEXT_CHARACTERS, 1000, 200, 0)
@@ -136,13 +138,16 @@ class _Draft:
         for source in (_source(subscription_ids), ""):
             if self.fits(whole := message(heading, text, item.link, source, note)):
                 return whole
-        # By importance: title, link, text.
-        start = shortened(heading, lambda start: self.fits(message(start, _SHORTENED)))
-        if not (title or start):
+        # By importance: the start of the title, the link, the rest of the title, the text.
+        least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
+        link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
+        heading = shortened(heading, lambda start: self.fits(message(start, link, _SHORTENED)))
+        if not (title or heading):
             return whole
-        link = item.link if self.fits(message(start, item.link, _SHORTENED)) else ""
-        text = shortened(text, lambda text: self.fits(message(start, text, link, _SHORTENED)))
-        return message(start, text, link, _SHORTENED)
+        text = shortened(
+            cut(text, self._layout.size), lambda start: self.fits(message(heading, start, link, _SHORTENED))
+        )
+        return message(heading, text, link, _SHORTENED)
 
     def _title(self, text: str, suffix: str = "") -> str:
         room = min(self._layout.title_size, self._layout.size // 2) - len(suffix)

@@ -47,7 +47,7 @@ class ChannelSettings(Settings, frozen=True):
         default=None, ge=100, description="The size of a message. `null`: the service's limit; for mail 200,000."
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
-    timeout_seconds: float = Field(default=60, gt=0, description="After this time a message counts as failed.")
+    timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")
 
     def expanded_url(self) -> str:
         """The URL with its environment variables. Raises `SettingsError` for one that is not set."""

@@ -19,6 +19,7 @@ from sardonyx.service.account import Account
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
+from sardonyx.service.channels.text import cut
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["facts_of", "summary", "written"]
@@ -45,7 +46,7 @@ def facts_of(account: Account, notification: StoredNotification) -> Facts:
     try:
         # RSS and Atom mix in one stream.
         if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
-            title = entry.title or " ".join((entry.text or "")[:_TITLE_CHARACTERS].split())
+            title = entry.title or cut(" ".join((entry.text or "").split()), _TITLE_CHARACTERS)
             own = Profile.of_feed(payload)
             end = None if own is None else own.facts(payload).end
             paragraphs = (with_bullets(entry.text),) if entry.text else ()

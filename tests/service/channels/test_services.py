@@ -1,0 +1,171 @@
+"""What reaches each service is within its limits, in any script, and has every link intact."""
+
+from __future__ import annotations
+
+import asyncio
+import html
+import logging
+import re
+
+import pytest
+
+from sardonyx.service.channels.channel import Channel
+from sardonyx.service.channels.messages import Item, compose
+from sardonyx.service.settings import ChannelSettings
+
+SENTENCES = {
+    "escapes": "At 14:05:00 R&D says a_b > c & d < e (see x.y-z)! ",
+    "Cyrillic": "Річка вийде з берегів сьогодні ввечері. ",
+    "Greek": "Το ποτάμι θα υπερχειλίσει απόψε. ",
+    "Hindi": "नदी का जलस्तर आज शाम बढ़ेगा। ",
+    "Thai": "ระดับน้ำในแม่น้ำจะสูงขึ้นคืนนี้ ",
+    "CJK": "今晚河水将会上涨。",
+    "emoji": "🌊⛈️👩‍🚒 ",
+}
+DISCORD = f"discord://{'1' * 18}/{'a' * 64}"
+TELEGRAM = "tgram://123456789:abcdefg_hijklmnop/100"
+SLACK = "slack://T0000/B0000/token"
+
+
+def utf8(text):
+    return len(text.encode())
+
+
+def utf16(text):
+    return len(text.encode("utf-16-le")) // 2
+
+
+# The URL, the service's unit, and its limit for the longest field of a request.
+SERVICES = {
+    "Bark": ("bark://push.example.org/key", utf8, 4000),
+    "ClickSend": ("clicksend://user:pass@12025550123", utf8, 160),
+    "DingTalk": ("dingtalk://abcdefgh/", utf8, 20_000),
+    "Discord": (DISCORD, utf16, 2000),
+    "Discord with a mention": (f"{DISCORD}?ping=@everyone,<@123456789012345678>", utf16, 2000),
+    "Discord embed": (f"{DISCORD}?format=markdown", utf16, 4096),
+    "Flock": (f"flock://{'t' * 24}", utf8, 32_768),
+    "Google Chat": ("gchat://space/key/token", utf8, 4000),
+    "Gotify": ("gotify://push.example.org/token", utf8, 32_768),
+    "GroupMe": (f"groupme://{'a' * 26}", utf8, 1000),
+    "Line": ("line://token/target", utf16, 5000),
+    "Mailgun": ("mailgun://alerts@example.org/key/ana@example.org", utf8, 32_768),
+    "Mastodon": ("mastodon://token@social.example.org", utf16, 500),
+    "Mattermost": ("mmost://chat.example.org/3ccdd113474722377935511fc85d3dd4", utf16, 4000),
+    "Misskey": ("misskey://token@social.example.org", utf16, 512),
+    "Nextcloud Talk": ("nctalk://user:pass@cloud.example.org/room", utf8, 32_000),
+    "Notifico": (f"notifico://1234/{'a' * 24}", utf8, 512),
+    "ntfy": ("ntfy://push.example.org/topic?mode=private", utf8, 4096),
+    "Pushover": (f"pover://{'u' * 30}@{'a' * 30}", len, 1024),
+    "Pushover HTML": (f"pover://{'u' * 30}@{'a' * 30}?format=html", len, 1024),
+    "Rocket.Chat": ("rocket://web/token@chat.example.org", utf16, 1000),
+    "Ryver": (f"ryver://acme/{'a' * 15}?mode=slack", utf8, 1000),
+    "Signal": ("signal://signal.example.org/+12025550123/+12025550124", utf8, 32_768),
+    "Slack": (SLACK, utf8, 8000),
+    "Slack blocks": (f"{SLACK}?blocks=yes", len, 3000),
+    "Slack Markdown": (f"{SLACK}?format=markdown", utf8, 8000),
+    "Teams": ("workflow://flow.example.org:443/workflow1e/signature", utf8, 1000),
+    "Telegram": (TELEGRAM, utf16, 4096),
+    "Telegram Markdown": (f"{TELEGRAM}?format=markdown&mdv=v2", utf16, 4096),
+    "Twilio": (f"twilio://AC{'a' * 32}:{'b' * 32}@12025550123/12025550124", utf8, 160),
+    "Webex": (f"wxteams://{'a' * 80}", utf8, 1000),
+    "WeCom": ("wecombot://key", utf8, 2048),
+    "Zulip": (f"zulip://bot@acme/{'a' * 32}", len, 10_000),
+}
+SHOWS_HTML = re.compile("Flock|Mailgun|Pushover HTML|Ryver|Slack.*|Telegram")
+
+
+def deliver(channel, items, recipient=None, footer=""):
+    """Send all items; yields those of each message."""
+    while items:
+        title, body, count = compose(items, channel.layout(recipient), footer)
+        outcome = asyncio.run(channel.send(recipient, title, body, {}, is_urgent=True))
+        assert outcome.is_accepted, outcome
+        yield items[:count]
+        items = items[count:]
+
+
+def shown(service, texts):
+    """The text of a request, without the escapes that the service is documented to remove."""
+    text = "\n".join(texts)
+    if service == "Telegram Markdown":
+        return re.sub(r"\\(.)", r"\1", text)
+    return html.unescape(text) if SHOWS_HTML.fullmatch(service) else text
+
+
+@pytest.mark.parametrize("service", SERVICES)
+def test_messages_fit_their_service_in_every_script(vendor, service):
+    url, length, limit = SERVICES[service]
+    accepted = "ok" if "Slack" in service else {"ok": True, "success": True, "code": 200, "errcode": 0}
+    vendor.respond = lambda texts: (200, accepted, {})
+    channel = Channel("c", ChannelSettings(url=url))
+    for sentence in SENTENCES.values():
+        text = (sentence * 3000)[: min(limit, 20_000) + 100]
+        items = [
+            Item(sentence * 8, text, f"https://example.org/a-b_c?n={number}&copy=1", "s", str(number))
+            for number in range(3)
+        ]
+        for covered in (items[:1], items[1:]):
+            for sent in deliver(channel, covered):
+                (texts,) = vendor.requests
+                vendor.requests.clear()
+                assert max(map(length, texts)) <= limit
+                visible = shown(service, texts)
+                assert sentence[0] in visible
+                assert "(shortened)" in visible or text.strip() in visible
+                assert limit <= 160 or all(item.link in visible for item in sent)
+
+
+@pytest.mark.parametrize("service", ["Slack", "Discord", "ntfy", "Teams"])
+def test_no_notification_of_a_large_digest_lies_beyond_the_limit(vendor, service):
+    url, _, limit = SERVICES[service]
+    items = [Item(SENTENCES["Greek"] * 3, "Text", f"https://example.org/{n}/view", "s", str(n)) for n in range(100)]
+    assert len(list(deliver(Channel("c", ChannelSettings(url=url)), items))) > 1
+    visible = " ".join(text[:limit] for texts in vendor.requests for text in texts)
+    assert re.findall(r"example.org/(\d+)/view", visible) == [str(number) for number in range(100)]
+
+
+def test_a_service_that_counts_characters_gets_as_much_hindi_as_english(vendor):
+    text = (SENTENCES["Hindi"] * 60).strip()
+    assert list(deliver(Channel("c", ChannelSettings(url=DISCORD)), [Item("बाढ़", text)]))
+    assert vendor.requests == [[f"बाढ़\r\n{text}"]]
+
+
+@pytest.mark.parametrize("service", ["Teams", "Rocket.Chat", "Webex", "Google Chat", "Slack Markdown"])
+def test_markdown_services_get_no_backslashes_and_no_lists(vendor, service):
+    item = Item("Frost", "max_speed (km/h)!\n14. May\n- 5 degrees", "HTTP://[::1]:8080/a_b")
+    assert list(deliver(Channel("c", ChannelSettings(url=SERVICES[service][0])), [item]))
+    assert "max_speed (km/h)!\n\u200b14. May\n\u200b- 5 degrees\n\nHTTP://[::1]:8080/a_b" in "".join(vendor.requests[0])
+
+
+def test_slacks_header_is_not_cut_by_its_escapes(vendor):
+    title = "R&D " * 30 + "end"
+    assert list(deliver(Channel("c", ChannelSettings(url=f"{SLACK}?blocks=yes")), [Item(title, "Text")]))
+    header, section = (text for text in vendor.requests[0] if text.startswith("R&amp;D"))
+    assert header.endswith("…")
+    assert html.unescape(section) == f"{title}\n\nText"
+
+
+@pytest.mark.parametrize("script", SENTENCES)
+def test_a_mail_has_its_whole_subject_and_text_in_short_lines(mailbox, script):
+    title, text = (SENTENCES[script] * 30)[:150].strip(), (SENTENCES[script] * 3000)[:19_000].strip()
+    assert list(deliver(Channel("c", ChannelSettings(url=mailbox.url())), [Item(title, text)], "ana@example.org"))
+    (mail,) = mailbox.mails
+    assert (mail["Subject"], mail.text) == (title, text)
+    assert max(map(len, mail.raw.splitlines())) <= 998
+
+
+def test_a_message_without_room_for_its_notification_is_not_sent(vendor):
+    channel = Channel("c", ChannelSettings(url=SERVICES["Twilio"][0]))
+    title, body, _ = compose([Item("Storm")], channel.layout(None), f"Unsubscribe: https://example.org/{'x' * 125}")
+    outcome = asyncio.run(channel.send(None, title, body, {}))
+    assert (outcome.status, outcome.is_unsent, vendor.requests) == (None, True, [])
+    assert "raise message_bytes" in outcome.text
+
+
+def test_settings_that_would_lose_text_are_overruled_with_a_warning(vendor, caplog):
+    caplog.set_level(logging.WARNING)
+    channel = Channel("c", ChannelSettings(url=f"{SLACK}?overflow=truncate", message_bytes=30_000))
+    assert list(deliver(channel, [Item("Storm", "word " * 4000)]))
+    assert 7000 < max(map(len, vendor.requests[0])) <= 8000
+    assert "channels.c.message_bytes is lowered to 7900" in caplog.text
+    assert "overflow= is ignored" in caplog.text
