@@ -52,7 +52,7 @@ class Dispatcher:
         self._tell = tell
         self._channels = channels
         self._topics = topics or TopicWriters({}, "")
-        self._journal = Journal(store, on_answer)
+        self._journal = Journal(store, on_answer, log.stalls)
         self._client: aiohttp.ClientSession | None = None
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._sending: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -174,7 +174,8 @@ class Dispatcher:
         while True:
             try:
                 if row is None:
-                    rows = await asyncio.to_thread(endpoints.load, self._store, endpoint_id=endpoint_id)
+                    run = self._log.stalls.run
+                    rows = await run("loading an endpoint", endpoints.load, self._store, endpoint_id=endpoint_id)
                     if not rows:
                         return
                     row = rows[0]

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.webhooks import Answer, Message
+from sardonyx.service.operations.stalls import Stalls
 from sardonyx.store import Store
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery import endpoints
@@ -24,8 +25,9 @@ _log = logging.getLogger("sardonyx")
 class Journal:
     """Collects what workers did, and writes it together."""
 
-    def __init__(self, store: Store, on_answer: Callable[[Answer], None]) -> None:
+    def __init__(self, store: Store, on_answer: Callable[[Answer], None], stalls: Stalls) -> None:
         self._store = store
+        self._stalls = stalls
         self._on_answer = on_answer
         self._new = Outcomes()
         self._unsaved: deque[Outcomes] = deque()
@@ -102,7 +104,7 @@ class Journal:
                 self._new = Outcomes()
             try:
                 while self._unsaved:
-                    await asyncio.to_thread(endpoints.save, self._store, self._unsaved[0])
+                    await self._stalls.run("saving the cursors", endpoints.save, self._store, self._unsaved[0])
                     self._unsaved.popleft()
             except BaseException:
                 self._news.set()
