@@ -63,7 +63,8 @@ def cut(text: str, characters: int) -> str:
     if len(text) <= characters:
         return text
     end = characters - 1
-    end = next((url.start() for url in _URL.finditer(text, 0, end + 1) if url.end() > end), 0) or end
+    urls = _URL.finditer(text, 0, end + len("https://x"))
+    end = next((url.start() for url in urls if 0 < url.start() < end < url.end()), end)
     start = text[:end].rstrip()
     # Without the space, the ellipsis would become part of a link.
     return f"{start} …" if _URL.search(start[-2000:].rpartition(" ")[2].rpartition("\n")[2]) else f"{start}…"
