@@ -39,6 +39,7 @@ from sardonyx.service.imports import with_options
 from sardonyx.service.settings import ServiceSettings, StreamSettings
 from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.service.tenants import admission, retries
+from sardonyx.service.tenants.buffers import Buffer
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.service.tenants.registry import Owner, Tenants
@@ -55,7 +56,7 @@ from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
 from sardonyx.subscriptions.lookups import has_lookup
-from sardonyx.subscriptions.tabular import Defaults
+from sardonyx.subscriptions.tabular import Defaults, row_of
 
 __all__ = ["Account", "ForbiddenStreamError", "Host"]
 
@@ -126,6 +127,11 @@ class Account(Queries):
         return References(
             streams if self.scope.tenant is None else streams._replace(profile=self.profile), Lookup(self.store)
         )
+
+    @property
+    def buffer(self) -> Buffer:
+        """Bounds the notifications that its responses hold in memory."""
+        return self.service.tenants.buffers_of(self.scope.prefix).responses
 
     def metered(self) -> AbstractContextManager[None]:
         """Charge a tenant for this thread's CPU time in the block. Raises `QuotaError` while it is used up."""
@@ -207,13 +213,21 @@ class Account(Queries):
         return is_known
 
     def complete(self, subscription: Subscription) -> Subscription:
-        """A subscription with a tenant's only stream, and the prefixes of its stream's profile, if it brings none."""
+        """A subscription with a tenant's only stream, and the prefixes of its stream's profile, if it brings none.
+
+        Raises `QuotaError` if a tenant may not have it compiled, because of its size.
+        """
         if subscription.stream is None and self._default_stream is not None:
             subscription = replace(subscription, stream=self._default_stream)
         profile = self.profile(subscription.stream)
-        if profile is None or subscription.namespaces is not None:
-            return subscription
-        return replace(subscription, namespaces=profile.prefixes(subscription.language))
+        if profile is not None and subscription.namespaces is None:
+            subscription = replace(subscription, namespaces=profile.prefixes(subscription.language))
+        if (screen := self._screen()) is not None and (error := screen.refusal(row_of(subscription))) is not None:
+            raise error
+        return subscription
+
+    def _screen(self) -> admission.Screen | None:
+        return None if self.quotas is None else admission.Screen(Holdings(self.store), self.scope, self.quotas)
 
     @property
     def _default_stream(self) -> str | None:
@@ -325,6 +339,8 @@ class Account(Queries):
             scope=self.scope,
             default_stream=self._default_stream,
             admit=partial(admission.refusals, self.settings, self.scope),
+            screen=self._screen(),
+            measure=admission.measure,
             lookups=self.store.lookups,
         )
         return Registration(self.store, policy, wishes, delay)

@@ -27,6 +27,7 @@ from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.registry import Tenants
+from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.service.tenants.suspending import Suspender
 from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
@@ -42,6 +43,7 @@ from sardonyx.store.waiting import is_overtaken
 __all__ = ["BusyError", "Publisher"]
 
 _GROUP_DOCUMENTS = 500
+_FEW_DOCUMENTS = 32
 _GROUP_BYTES = 32 * 1024 * 1024
 _WAITING_BYTES = 256 * 1024 * 1024
 
@@ -177,6 +179,11 @@ class Publisher:
             matches.extend(self._tenant_joins.publish(documents, self._suspender.withhold))
         return matches
 
+    def _at_a_time(self) -> int:
+        """So few documents that tenants' results for them take about `output_bytes` at most before they are charged."""
+        has_results = self._tenant_joins.is_used or self._fair.has_transformations
+        return min(self._fair.shares, _FEW_DOCUMENTS) if has_results else _GROUP_DOCUMENTS
+
     def _withhold(self, due: dict[str, str]) -> None:
         self._suspender.withhold(due)
         self._with_lookups.withhold(due)
@@ -194,12 +201,16 @@ class Publisher:
             return [*ids, *extra] if extra else ids
 
         index = self._population.index
+        tenants = self._service.tenants
+        quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
         policy = PublishPolicy(
             quarantines=True,
             answers_duplicates=True,
             select=select,
             result_copies_bytes=self._copies_bytes,
             document_bytes=population.broker.settings.limits.document_bytes,
+            allowance=quota,
+            at_a_time=self._at_a_time if tenants else None,
         )
         version = index.version
         if version != self._caught_up and is_overtaken(self._store):
@@ -215,6 +226,8 @@ class Publisher:
                 published = batch.publish(publishing, self._match, references, recipients)
                 self._suspender.write(publishing.connection)
         except BaseException:
+            if quota is not None:
+                quota.refund()
             # Joins have met documents that are not there.
             self._joins.restore()
             raise

@@ -148,7 +148,8 @@ class RequestLimits(Settings, frozen=True):
     buffered_bytes: int = Field(
         default=512 * 2**20,
         ge=1,
-        description="Bodies of all requests in progress; beyond it, 429. JSON and forms count 48 times their size.",
+        description="Bodies of all requests in progress; beyond it, 429. JSON and forms count 48 times their size. "
+        "A quarter of it bounds the notifications in memory for the operator's responses, and again for endpoints.",
     )
     backtest_bytes: int = Field(
         default=256 * 2**20, ge=1, description="Stored bytes that a backtest reads, per 1,000 documents requested."
@@ -246,9 +247,9 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     result_copies_bytes: int | None = Field(
         default=None,
         ge=0,
-        description="If the copies of equal results would take more bytes for one document, each is stored once, and "
-        "`notification.result` is null there for readers in SQL. None: 64 MiB in the data folder, and no limit in "
-        "a `store`.",
+        description="If the copies of equal results would take more bytes for one document and owner, each is stored "
+        "once, and `notification.result` is null there for readers in SQL. None: no limit in a `store`; in the data "
+        "folder 64 MiB, and 1 MiB for a tenant.",
     )
     broker: BrokerSettings = Field(default_factory=BrokerSettings, description="How documents are matched.")
 

@@ -17,6 +17,9 @@ from sardonyx.store.db import engines
 LONGEST_NAME = 1000
 """Bytes of ids and streams: what an index entry of PostgreSQL has room for."""
 
+LONGEST_MESSAGE = 2000
+"""Characters of a dead letter's message, which may quote a document; a longer one ends with an ellipsis."""
+
 _LARGE_BYTES = 8 * 1024 * 1024
 
 # Making a statement takes longer than running it.
@@ -151,7 +154,9 @@ def write_letters(connection: sa.Connection, letters: Sequence[tuple[int | None,
 
 
 def _letter_row(letter: DeadLetter) -> dict[str, object]:
-    return {name: getattr(letter, name) for name in ("subscription_id", "kind", "message", "line", "column")}
+    row = {name: getattr(letter, name) for name in ("subscription_id", "kind", "line", "column")}
+    is_long = len(letter.message) > LONGEST_MESSAGE
+    return row | {"message": f"{letter.message[: LONGEST_MESSAGE - 1]}…" if is_long else letter.message}
 
 
 def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter) -> int:

@@ -48,8 +48,8 @@ FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER
 """,
 }
 
-_TEXT_CHARACTERS = 50_000_000
-"""So much is written in one statement: databases take a gigabyte at most, and JSON may need six bytes for each."""
+_TEXT_CHARACTERS = 4_000_000
+"""So much is written in one statement, which is copied several times; JSON may need twelve bytes for each."""
 
 _BACKLOG = """
 SELECT {}, {}, min(delay) FROM (
@@ -104,7 +104,7 @@ def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan
     if backlog.has_batches and rows:
         flush(connection)
     if backlog.has_held:
-        release(connection, {row[2] for row in rows}.union(*(each.subscription_ids for each in fan_outs)))
+        release_unread(connection, {row[2] for row in rows}.union(*(each.subscription_ids for each in fan_outs)))
     is_queuing = backlog.has_batches and not rows
     direct, batches, small = list(rows), [], 0
     for each in fan_outs:
@@ -137,6 +137,22 @@ def release(connection: sa.Connection, subscription_ids: Collection[str], later:
     if rows := [*rows, *later]:
         connection.execute(sa.insert(tables.notification), rows)
     return rows
+
+
+def release_unread(connection: sa.Connection, subscription_ids: Collection[str]) -> None:
+    """As `release`, within the database: the results of a long delay may not fit into memory."""
+    if not (subscription_ids and has_extras(connection)):
+        return
+    dialect, columns = connection.dialect.name, f"{', '.join(COLUMNS)}, endpoint"
+    held = f"FROM {tables.held_notification.name} WHERE subscription_id {_AMONG[dialect]}"
+    insert = f"INSERT INTO notification ({columns}) SELECT {columns} {{}} ORDER BY document, subscription_id"
+    names = (json.dumps(list(subscription_ids)),)
+    if dialect == "postgresql":
+        take = f"WITH taken AS (DELETE {held} RETURNING {columns}) "
+        connection.exec_driver_sql(take + insert.format("FROM taken"), names)
+    else:
+        connection.exec_driver_sql(insert.format(held), names)
+        connection.exec_driver_sql(f"DELETE {held}", names)
 
 
 def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:

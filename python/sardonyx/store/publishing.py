@@ -11,7 +11,7 @@ import sqlalchemy as sa
 from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import notifications, tables
-from sardonyx.store.contents import share_results, write_derived
+from sardonyx.store.contents import Allowance, share_results, write_derived
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import arrived, quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matches, Select
@@ -51,6 +51,10 @@ class PublishPolicy:
     """Past this size of their copies, the equal results of a document are stored once."""
     document_bytes: int | None = None
     """A larger document is refused before it is written, which would take several copies of it."""
+    allowance: Allowance | None = None
+    """Decides what is written for each owner, and shares results in place of `result_copies_bytes`."""
+    at_a_time: Callable[[], int] | None = None
+    """How many documents to match next; what they cause is written before further ones are matched."""
 
 
 @contextmanager
@@ -71,7 +75,14 @@ class Transaction:
 
     def publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
         """Publish documents with distinct ids (see `documents.runs`); `match` gets those that are new."""
-        connection, run = self.connection, arrived(run)
+        run, published = arrived(run), list[Published]()
+        while (start := len(published)) < len(run):
+            count = len(run) if self.policy.at_a_time is None else self.policy.at_a_time()
+            published += self._publish(run[start : start + count], match)
+        return published
+
+    def _publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
+        connection, allowance = self.connection, self.policy.allowance
         refused = {each.document_id: letter for each in run if (letter := self._refusal(each)) is not None}
         storable = [each for each in run if each.document_id not in refused]
         numbers, duplicates, conflicts = write_documents(connection, storable)
@@ -79,12 +90,13 @@ class Transaction:
         matches = match([each for each in run if each.document_id in numbers])
         if self.policy.quarantines:
             refused.update(self._withdraw_unreadable(numbers, matches))
+        letters = [each for each in matches.letters if each.document_id not in refused]
+        letters = letters if allowance is None else allowance.admit_letters(connection, letters)
+        backlog, new = Backlog.read(connection), [each for each in run if each.document_id in numbers]
+        notified = self._notify(new, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
-        for letter in matches.letters:
-            if letter.document_id not in refused:
-                undecided.setdefault(letter.document_id or "", []).append(letter)
-        backlog = Backlog.read(connection)
-        notified = self._notify([each for each in run if each.document_id in numbers], numbers, matches, backlog)
+        for letter in letters:
+            undecided.setdefault(letter.document_id or "", []).append(letter)
         write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
         let_wait(connection, numbers.values(), self.version, backlog.shortest_delay)
 
@@ -124,9 +136,13 @@ class Transaction:
         return None
 
     def _notify(
-        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog
-    ) -> dict[str, tuple[str, ...]]:
-        """Write the notifications in the order of their documents; returns the recipients of each."""
+        self, new: Sequence[Document], numbers: Mapping[str, int], found: Matches, backlog: Backlog,
+        letters: list[DeadLetter],
+    ) -> dict[str, tuple[str, ...]]:  # fmt: skip
+        """Write the notifications in the order of their documents; returns the recipients of each.
+
+        Those that the allowance refuses are added to `letters`.
+        """
         caused = _by_cause(found.notifications, numbers)
         notified: dict[str, tuple[str, ...]] = {}
         rows: list[Row] = []
@@ -134,6 +150,13 @@ class Transaction:
 
         def number_of(each: Notification) -> int | None:
             return None if each.notification_id in found.earlier else numbers.get(each.document_id)
+
+        def admitted(stream: str | None, own: list[Row]) -> list[Row]:
+            if self.policy.allowance is None:
+                return share_results(self.connection, own, self.policy.result_copies_bytes)
+            own, refused = self.policy.allowance.admit(self.connection, stream, own)
+            letters.extend(refused)
+            return own
 
         def add(own: list[Row]) -> None:
             for earlier in fan_outs:
@@ -154,15 +177,20 @@ class Transaction:
                 chosen, has_row = set(ids), set(covered)
                 complete = [each for each in complete if number_of(each) != number or each.subscription_id in chosen]
                 ids = [each for each in ids if each not in has_row]
-            notified[name] = (*[each.subscription_id for each in complete], *ids)
             if complete or results:
                 own = _rows(complete, number_of) + [(number, name, each, results.get(each), None) for each in ids]
-                add(share_results(self.connection, own, self.policy.result_copies_bytes))
-            elif ids:
+                add(own := admitted(document.stream, own))
+                notified[name] = tuple(row[2] for row in own)
+                continue
+            if self.policy.allowance is not None:
+                ids = [row[2] for row in admitted(document.stream, FanOut(number, name, ids).rows())]
+            notified[name] = tuple(ids)
+            if ids:
                 fan_outs.append(FanOut(number, name, ids))
         if None in caused:
-            add(_rows(caused[None], number_of))
-            self._keep_derived(found.derived, caused, numbers)
+            add(own := admitted(None, _rows(caused[None], number_of)))
+            told = {row[1] for row in own}
+            self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers)
         notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
 

@@ -9,7 +9,7 @@ import json
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from datetime import timedelta
@@ -94,6 +94,10 @@ class RegistrationPolicy:
     """The stream of rows that name none."""
     admit: Callable[[Holdings, pa.Table], Iterable[tuple[int, SardonyxError]]] | None = None
     """The rows that their tenant may not register, given with their stored ids and effective options."""
+    screen: Callable[[pa.Table], Iterable[tuple[int, SardonyxError]]] | None = None
+    """The rows that are refused before their queries are compiled."""
+    measure: Callable[[pa.Table], Mapping[str, int]] | None = None
+    """By stored id, the `size_bytes` of those rows that have one; it gets the rows as `admit` does."""
     lookups: Lookups = field(default_factory=Lookups)
     """What filters may read with `sx:lookup`."""
 
@@ -182,10 +186,12 @@ class Registration:
         """The rows that are valid by themselves, the last of each id, as `_STAGED`."""
         batch = tabular.from_table(given.table, None, given.locate)
         table = self._complete(batch.table, given.table)
+        if screened := dict(self._policy.screen(table) if self._policy.screen else ()):
+            table = _without_queries(table, screened)
         ids, index = table["subscription_id"], self._policy.judge()
         checked, wrong_lookups = admission.stand_ins(table, self._policy.lookups, self._owners)
         errors = dict(self._forbidden_joins(table)) | dict(self._invalid_fields(table)) | dict(_compile(index, checked))
-        errors |= wrong_lookups
+        errors |= wrong_lookups | screened
         self._batches.append(Registered(ids, frozenset(errors), batch.locate))
         self._refused += given.refused
         for row, error in errors.items():
@@ -277,11 +283,21 @@ class Registration:
     def _not_admitted(self, connection: sa.Connection, table: pa.Table) -> Iterable[tuple[int, SardonyxError]]:
         if self._policy.admit is None:
             return ()
-        for name in ("endpoint", "delay_seconds"):
+        return self._policy.admit(Holdings(connection), self._effective(table))
+
+    def _effective(self, table: pa.Table) -> pa.Table:
+        """The rows with the options of the whole call where they have none."""
+        for name in ("endpoint", "delay_seconds", "area"):
             if self._options[name] is not None:
                 filled = pc.fill_null(table[name], self._options[name])
                 table = table.set_column(table.column_names.index(name), name, filled)
-        return self._policy.admit(Holdings(connection), table)
+        return table
+
+    def _write_sizes(self, connection: sa.Connection, table: pa.Table) -> None:
+        if self._policy.measure is not None and (sizes := self._policy.measure(self._effective(table))):
+            update = sa.update(tables.subscription).where(_subscription.subscription_id == sa.bindparam("name"))
+            rows = [{"name": name, "size": size} for name, size in sizes.items()]
+            connection.execute(update.values(size_bytes=sa.bindparam("size")), rows)
 
     def _unfit_for_lookups(self, connection: sa.Connection, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
         return admission.refusals(table, self._options, Holdings(connection))
@@ -308,6 +324,7 @@ class Registration:
                             self._refuse(SubscriptionBatch(table, locate=self._locator(table)), row, error, shown)
                         table = table.filter([row not in errors for row in range(table.num_rows)])
                 _upsert(connection, incoming, table, version, self._options)
+                self._write_sizes(connection, table)
                 if self._policy.stream_warning:
                     self._note_streams(table)
                 for subscription_id in table["subscription_id"].to_pylist() if cleared else ():
@@ -399,6 +416,15 @@ def unregister(database: Database, names: Sequence[str]) -> list[str]:
 
 def _compile(index: _core.Index, table: pa.Table) -> Iterator[tuple[int, SardonyxError]]:
     return ((row, from_core(fields["kind"], fields)) for row, _, fields in index.register(table.select(FIELDS)))
+
+
+def _without_queries(table: pa.Table, rows: Collection[int]) -> pa.Table:
+    """The table with a trivial filter in some rows."""
+    is_among = pa.array([row in rows for row in range(table.num_rows)])
+    for name, value in (("query", "/*"), ("language", "xpath"), ("namespaces", None)):
+        column = pc.if_else(is_among, pa.scalar(value, table[name].type), table[name])
+        table = table.set_column(table.column_names.index(name), name, column)
+    return table
 
 
 def _invalid(is_wrong: Any, message: str) -> Iterator[tuple[int, SardonyxError]]:

@@ -332,6 +332,7 @@ shared_result = Table(
 """Results that the service stores once, since their copies would exceed its setting `result_copies_bytes`.
 
 `notifications` names the rows of `notification` that have it: a JSON list of `[subscription_id, notification_id]`.
+The `digest` of a tenant's result begins with the tenant's prefix.
 """
 
 derived_document = Table(

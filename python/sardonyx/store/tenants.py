@@ -16,8 +16,14 @@ from sardonyx.store import tables
 from sardonyx.store.db.database import Database
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
+from sardonyx.store.sizes import bytes_of
 
-__all__ = ["Holdings", "Isolated", "delete", "delete_history", "save"]
+__all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Isolated", "delete", "delete_history", "save"]
+
+WEIGHTS = {"subscription_id": 8, "query": 32, "namespaces": 1, "stream": 1, "endpoint": 1, "area": 3}
+"""How many bytes of memory a byte of each column of a subscription is estimated to take."""
+ENDPOINT_COLUMNS = ("url", "secret", "former_secret", "headers", "recipient")
+"""What counts of an endpoint."""
 
 _AT_A_TIME = 5_000
 _tenant, _subscription, _notification = tables.tenant.c, tables.subscription.c, tables.notification.c
@@ -59,11 +65,44 @@ class Holdings:
             self._rows(sa.select(sa.func.count()).where(is_prefixed(_subscription.subscription_id, prefix)))[0][0]
         )
 
-    def replaced(self, prefix: str) -> int:
-        """How many former subscriptions of a tenant are still matched with documents that wait."""
+    def size(self, prefix: str) -> int:
+        """What a tenant's subscriptions and endpoints count against its quota."""
+        endpoint = tables.endpoint.c
+        sums = (
+            sa.select(sa.func.sum(size)).where(is_prefixed(key, prefix)).scalar_subquery()
+            for size, key in (
+                (_size(tables.subscription), _subscription.subscription_id),
+                (bytes_of(*(endpoint[name] for name in ENDPOINT_COLUMNS)), endpoint.endpoint_id),
+            )
+        )
+        return sum(int(each or 0) for each in self._rows(sa.select(*sums))[0])
+
+    def endpoint_size(self, endpoint_id: str, columns: Collection[str]) -> int:
+        """The bytes of some columns of an endpoint; 0 if there is no such endpoint."""
+        endpoint = tables.endpoint.c
+        asked = sa.select(bytes_of(*(endpoint[name] for name in columns))).where(endpoint.endpoint_id == endpoint_id)
+        return sum(size for (size,) in self._rows(asked))
+
+    def weighed(self, subscription_ids: Sequence[str]) -> Iterator[Any]:
+        """The columns in `WEIGHTS` of those of some subscriptions that exist, as mappings."""
+        asked = sa.select(*(_subscription[name] for name in WEIGHTS))
+        for start in range(0, len(subscription_ids), 50):
+            some = _subscription.subscription_id.in_(subscription_ids[start : start + 50])
+            yield from (row._mapping for row in self._rows(asked.where(some)))
+
+    def unmeasured(self, prefix: str) -> set[str]:
+        """A tenant's subscriptions that have no size, since an earlier release or a `Store` has registered them."""
+        key = _subscription.subscription_id
+        asked = sa.select(key).where(is_prefixed(key, prefix), _subscription.size_bytes.is_(None))
+        return {name for (name,) in self._rows(asked)}
+
+    def replaced(self, prefix: str) -> tuple[int, int]:
+        """The number and the size of a tenant's former subscriptions that documents still wait for."""
         former, oldest = tables.former_subscription.c, sa.select(sa.func.min(tables.waiting_document.c.first_version))
         is_needed = is_prefixed(former.subscription_id, prefix) & (former.until_version > oldest.scalar_subquery())
-        return int(self._rows(sa.select(sa.func.count()).where(is_needed))[0][0])
+        asked = sa.select(sa.func.count(), sa.func.sum(_size(tables.former_subscription))).where(is_needed)
+        ((count, size),) = self._rows(asked)
+        return int(count), int(size or 0)
 
     def existing(self, subscription_ids: Sequence[str]) -> set[str]:
         """Those of some subscriptions that exist."""
@@ -120,6 +159,12 @@ class Holdings:
 
     def _connection(self) -> AbstractContextManager[sa.Connection]:
         return nullcontext(self._source) if isinstance(self._source, sa.Connection) else self._source.reading()
+
+
+def _size(table: sa.Table) -> sa.ColumnElement[int]:
+    """The size of a subscription as it was measured, or else by the lengths of its columns."""
+    first, *others = (weight * bytes_of(table.c[name]) for name, weight in WEIGHTS.items())
+    return sa.func.coalesce(table.c.size_bytes, sum(others, start=first))
 
 
 def as_subscription(row: Any) -> Subscription:

@@ -23,11 +23,11 @@ from sardonyx.reports import PublishReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
 from sardonyx.store.changes import as_tables, load
-from sardonyx.store.contents import as_notifications, share_results
+from sardonyx.store.contents import Allowance, as_notifications, share_results
 from sardonyx.store.db.database import Database, has_extras, has_former_areas, is_in_force, may_drain, version_of
 from sardonyx.store.documents import write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
-from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release
+from sardonyx.store.notifications import COLUMNS, Backlog, Row, flush, release, release_unread
 from sardonyx.subscriptions.tabular import SCHEMA
 
 __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "notify_overtaken"]
@@ -35,6 +35,7 @@ __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "
 _DOCUMENTS = 1000
 _BYTES = 32 * 1024 * 1024
 """Documents that are matched in one transaction, and their size."""
+_FEW_DOCUMENTS, _ROWS = 10, 50_000
 _SUBSCRIPTIONS = 200
 """Subscriptions whose held notifications are logged in one transaction."""
 _KEPT = timedelta(days=1)
@@ -95,6 +96,7 @@ def match_waiting(
     result_copies_bytes: int | None = None,
     before_commit: BeforeCommit | None = None,
     matcher_of: MatcherOf | None = None,
+    allowance: Allowance | None = None,
 ) -> PublishReport:
     """Create the delayed notifications that are due, for all documents since each subscription's last run.
 
@@ -105,7 +107,8 @@ def match_waiting(
     `result_copies_bytes` is the service's setting. `before_commit` is called in each transaction that has matched
     documents, with its connection and the highest of their numbers. `matcher_of` replaces the matching: it gets the
     broker of one pass, a function from that broker's ids to those of the store, and one that says whether such a
-    subscription was in force for a document.
+    subscription was in force for a document. An `allowance` decides what is written for each owner; the report then
+    has only the number of documents.
 
     >>> from sardonyx.store import Store
     >>> with Store() as store:
@@ -120,7 +123,7 @@ def match_waiting(
             due.add(Backlog.read(connection).shortest_delay or 0)
     if not due:
         return PublishReport((), (), 0)
-    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit, matcher_of)
+    matching = _Round(store, due, select, settings, result_copies_bytes, before_commit, matcher_of, allowance)
     matching.match_all()
     matching.release_due()
     former = tables.former_subscription
@@ -161,9 +164,10 @@ def catch_up(
     result_copies_bytes: int | None = None,
     before_commit: BeforeCommit | None = None,
     matcher_of: MatcherOf | None = None,
+    allowance: Allowance | None = None,
 ) -> None:
     """Match all waiting documents now, and hold their notifications; otherwise as `match_waiting`."""
-    _Round(store, set(), select, settings, result_copies_bytes, before_commit, matcher_of).match_all()
+    _Round(store, set(), select, settings, result_copies_bytes, before_commit, matcher_of, allowance).match_all()
 
 
 def _due_delays(connection: sa.Connection) -> set[float]:
@@ -216,8 +220,10 @@ class _Round:
         result_copies_bytes: int | None,
         before_commit: BeforeCommit | None = None,
         matcher_of: MatcherOf | None = None,
+        allowance: Allowance | None = None,
         only_overtaken: bool = False,
     ) -> None:
+        self._allowance = allowance
         self._before_commit, self._only_overtaken = before_commit, only_overtaken
         self._store, self._due, self._select, self._copies_bytes = store, due, select, result_copies_bytes
         self.notifications: list[Notification] = []
@@ -226,15 +232,21 @@ class _Round:
         self._current: Sequence[Any] = ()
         with store.reading() as connection:
             sizes = sa.select(_document.number, sa.func.length(_document.payload)).join(tables.waiting_document)
-            self._parts = list(_parts(connection.execute(sizes.order_by(_waiting.document))))
+            waiting = connection.execute(sizes.order_by(_waiting.document)).all()
             since = connection.scalar(sa.select(sa.func.min(_waiting.first_version)))
             self._broker, self._delayed = (
-                _subscriptions(connection, since or 0, settings, only_overtaken)
-                if self._parts
-                else (Broker(settings), [])
+                _subscriptions(connection, since or 0, settings, only_overtaken) if waiting else (Broker(settings), [])
             )
+        self._parts = list(_parts(waiting, self._at_a_time()))
         self._matcher = matcher_of and matcher_of(self._broker, self._stored_id, self._applies)
         self._ids = store.notification_ids if store.notification_ids.rule else self._broker.notification_ids
+
+    def _at_a_time(self) -> int:
+        """So few documents that what tenants' subscriptions make of them fits into memory before it is charged."""
+        tenants = sum(each.subscription_id.startswith("@") for each in self._delayed) if self._allowance else 0
+        if tenants and self._broker.index.stats().get("transformations"):
+            return _FEW_DOCUMENTS
+        return max(_FEW_DOCUMENTS, min(_DOCUMENTS, _ROWS // max(tenants, 1)))
 
     def _stored_id(self, place: str) -> str:
         """A replaced subscription has its version appended, so that it is not taken for its successor."""
@@ -290,11 +302,12 @@ class _Round:
             pairs = sa.select(logged.document, logged.subscription_id).where(logged.document.in_(own))
             known = {(number, name) for number, name in connection.execute(pairs)}
             found: list[dict[str, Any]] = []
+            refused: list[tuple[int, DeadLetter]] = []
             for at, document in enumerate(documents):
                 if document.number in own:
                     recipients = self._recipients(document, matches.ids[str(at)], matches.results[str(at)])
                     new = [each for name, each in recipients.items() if (document.number, name) not in known]
-                    found += self._rows(connection, document, new)
+                    found += self._rows(connection, document, new, refused)
             can_hold = not self._only_overtaken and _can_hold(connection)
             due = {row["subscription_id"] for row in found if row["delay_seconds"] in self._due or not can_hold}
             self._log(connection, due, [row for row in found if row["subscription_id"] in due])
@@ -305,10 +318,14 @@ class _Round:
             unreadable = sa.select(faults.document).where(faults.document.in_(own), faults.subscription_id.is_(None))
             reported = set(connection.scalars(unreadable))
             letters = [each for each in self._letters(matches.letters, documents, reported) if each[0] in own]
+            if self._allowance is not None:
+                admit = self._allowance.admit_letters
+                letters = [each for each in letters if admit(connection, [each[1]])] + refused
             write_letters(connection, letters)
             if own and self._before_commit is not None:
                 self._before_commit(connection, max(own))
-        self.letters += (letter for _, letter in letters)
+        if self._allowance is None:
+            self.letters += (letter for _, letter in letters)
         self.documents += len(own)
 
     def _recipients(self, document: Any, places: Sequence[str], results: Mapping[str, str]) -> dict[str, _Recipient]:
@@ -331,9 +348,10 @@ class _Round:
         return {name: matched[name] for name in chosen if name in matched}
 
     def _rows(
-        self, connection: sa.Connection, document: Any, recipients: Sequence[_Recipient]
-    ) -> Iterator[dict[str, Any]]:
-        """Rows of `held_notification` for one document."""
+        self, connection: sa.Connection, document: Any, recipients: Sequence[_Recipient],
+        refused: list[tuple[int, DeadLetter]],
+    ) -> Iterator[dict[str, Any]]:  # fmt: skip
+        """Rows of `held_notification` for one document. Those that the allowance refuses are added to `refused`."""
         number, name, stream = document.number, document.document_id, document.stream
         rows: list[Row] = [
             (number, name, each.subscription_id, result, self._ids.make(name, each.subscription_id, stream))
@@ -341,7 +359,14 @@ class _Round:
         ]
         self._store.notification_ids.observe([(name, stream)] if rows and self._ids.warns else ())
         received = min(document.received_at, datetime.now(UTC))
-        for row, (each, _) in zip(share_results(connection, rows, self._copies_bytes), recipients, strict=True):
+        if self._allowance is None:
+            rows = share_results(connection, rows, self._copies_bytes)
+        else:
+            rows, letters = self._allowance.admit(connection, stream, rows)
+            refused += ((number, letter) for letter in letters)
+        by_id = {each.subscription_id: each for each, _ in recipients}
+        for row in rows:
+            each = by_id[row[2]]
             terms = {"delay_seconds": each.delay_seconds, "due_at": received + timedelta(seconds=each.delay_seconds)}
             yield dict(zip(COLUMNS, row, strict=True), endpoint=each.endpoint, **terms)
 
@@ -358,17 +383,22 @@ class _Round:
                 yield document.number, replace(named, subscription_id=subscription.subscription_id)
 
     def _log(self, connection: sa.Connection, names: Collection[str], later: Sequence[Mapping[str, Any]] = ()) -> None:
-        rows = release(connection, names, [{name: row[name] for name in (*COLUMNS, "endpoint")} for row in later])
+        rows = [{name: row[name] for name in (*COLUMNS, "endpoint")} for row in later]
+        if self._allowance is not None:
+            release_unread(connection, names)
+            release(connection, (), rows)
+            return
+        rows = release(connection, names, rows)
         self.notifications += as_notifications(connection, self._ids, [SimpleNamespace(**row) for row in rows])
 
 
-def _parts(sizes: Iterable[Sequence[Any]]) -> Iterator[list[int]]:
+def _parts(sizes: Iterable[Sequence[Any]], most: int) -> Iterator[list[int]]:
     """Given numbers and sizes of documents, the numbers for each transaction."""
     numbers, total = [], 0
     for number, size in sizes:
         numbers.append(number)
         total += size
-        if len(numbers) >= _DOCUMENTS or total >= _BYTES:
+        if len(numbers) >= most or total >= _BYTES:
             yield numbers
             numbers, total = [], 0
     if numbers:

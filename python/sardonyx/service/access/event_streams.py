@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import resource
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncGenerator, Mapping
 
-from fastapi.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
+from sardonyx.service.access.responses import Streamed
 from sardonyx.service.account import Account, Host
 from sardonyx.service.problems import Problem
 from sardonyx.service.tenants.quotas import Throttle, exceeded
@@ -18,11 +18,15 @@ _MOST_STREAMS = 10_000
 _LATER = {"Retry-After": "60"}
 
 
-class EventStream(StreamingResponse):
+class EventStream(Streamed):
     """It counts as open from its first moment, whether or not its client is still there."""
 
     def __init__(
-        self, account: Account, parts: AsyncIterator[bytes | str], kind: str, headers: Mapping[str, str] | None = None
+        self,
+        account: Account,
+        parts: AsyncGenerator[bytes | str, None],
+        kind: str,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         """Raises `Problem` if the service or the tenant has too many open."""
         service, throttle, quotas = account.service, account.throttle, account.quotas
@@ -32,13 +36,15 @@ class EventStream(StreamingResponse):
         if throttle is not None and quotas is not None and throttle.open_streams >= quotas.event_streams:
             error = exceeded("event_streams", quotas.event_streams, "too many open event streams")
             raise Problem(429, error.kind, error.message, _LATER)
-        super().__init__(parts, 200, {**(headers or {}), "Cache-Control": "no-store", "X-Accel-Buffering": "no"}, kind)
+        super().__init__(parts, kind, {**(headers or {}), "Cache-Control": "no-store", "X-Accel-Buffering": "no"})
         self._counters: list[Host | Throttle] = [service] if throttle is None else [service, throttle]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send it."""
         self._count(1)
         try:
+            if (turn := scope["state"].pop("turn", None)) is not None:
+                await turn.aclose()  # the tenant's other requests do not wait for the end of an endless response
             await super().__call__(scope, receive, send)
         finally:
             self._count(-1)

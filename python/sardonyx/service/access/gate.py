@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs
 
 from starlette.convertors import PathConvertor, register_url_convertor
@@ -14,11 +14,12 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Match
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from sardonyx.errors import QuotaError
 from sardonyx.service.access.bodies import Body, BodyLimit, MemoryBudget, Reservation
 from sardonyx.service.access.keys import needed
+from sardonyx.service.access.responses import Sender
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from sardonyx.service.access.validation import check_url, checked_body
 from sardonyx.service.account import Account
@@ -81,15 +82,23 @@ class Gate:
                 self._check_key(routed, headers, partial(self._rule, scope))
                 check_url(routed)
                 if (throttle := scope["state"].get("account", self._service).throttle) is not None:
-                    await turn.enter_async_context(throttle.turns)
-                    send = partial(_end_turn, turn, send)
+                    await turn.enter_async_context(throttle.turn())
+                    scope["state"]["turn"] = turn
                 receive = await self._limited(routed, headers, receive, memory)
             except (HTTPException, ClientDisconnect, QuotaError) as error:
                 await self._refusal(routed, headers, problem_of(error))(scope, receive, send)
             else:
-                await self._app(scope, receive, send)
+                if throttle is None and scope["method"] != "GET":
+                    await self._app(scope, receive, send)
+                else:
+                    await Sender(send, partial(self._is_in_the_way, scope["state"])).run(self._app, scope, receive)
             finally:
                 memory.release()
+
+    def _is_in_the_way(self, state: Mapping[str, Any]) -> bool:
+        """Whether other requests of the same account wait for a turn that this one has, or for its buffer."""
+        account = state.get("account", self._service)
+        return account.buffer.is_contended or ("turn" in state and account.throttle.waiting_requests > 0)
 
     def _refusal(self, scope: Scope, headers: dict[str, str], problem: Problem) -> Response:
         is_page = problem.status_code == 401 or not scope["path"].startswith("/v1/")
@@ -168,12 +177,6 @@ class Gate:
         if path == "/v1/subscriptions":  # goes to a file
             return BodyLimit(limits.import_bytes, "limits.import_bytes" if is_operator else "", 0)
         return BodyLimit(limits.body_bytes, "limits.body_bytes" if is_operator else "", _PARSED_WEIGHT)
-
-
-async def _end_turn(turn: AsyncExitStack, send: Send, message: Message) -> None:
-    """A tenant's turn ends when the response begins, which may be endless."""
-    await turn.aclose()
-    await send(message)
 
 
 def _is_feed(scope: Scope, subscription_id: str) -> bool:

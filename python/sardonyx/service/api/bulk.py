@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 import tempfile
-from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -48,7 +48,6 @@ _SUFFIXES = {
     "application/vnd.apache.arrow.stream": ".arrow",
 }
 _SHOWN = 1000
-_EXPORT_ROWS = 200
 _SMALL_BYTES = 128 << 10
 _RATIO_FLOOR_BYTES = 32 << 20
 """`limits.import_ratio` does not apply below this size."""
@@ -118,15 +117,9 @@ def router() -> APIRouter:
 
         It is not a snapshot: a concurrent change may or may not be included.
         """
-
-        def pages(page: list[StoredSubscription]) -> Iterator[bytes]:
-            while page:
-                yield b"".join(map(_line, page))
-                page = account.subscriptions(stream=stream, after=page[-1].number, limit=_EXPORT_ROWS)
-
-        # The first page is read now, while a failure can still set the status.
-        first = account.subscriptions(stream=stream, limit=_EXPORT_ROWS)
-        return StreamingResponse(pages(first), media_type=_JSON_LINES)
+        lines = (b"".join(map(_line, part)) for part, _ in account.subscription_parts(stream=stream, limit=None))
+        # The first part is read now, while a failure can still set the status.
+        return StreamingResponse(chain([next(lines)], lines), media_type=_JSON_LINES)
 
     return routes
 

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Path, Query
 from fastapi.concurrency import run_in_threadpool
 
+from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.account import Account
 from sardonyx.service.api.models import (
@@ -50,7 +51,7 @@ def router() -> APIRouter:
         return [{"name": each.name, "takes_recipient": each.takes_recipient} for each in usable]
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
-    def read_all(
+    async def read_all(
         account: Caller,
         search: Annotated[str, Query(description="A text that the name or destination contains.", max_length=500)] = "",
         unhealthy: Annotated[bool, Query(description="Only endpoints that are failing or paused.")] = False,
@@ -58,8 +59,8 @@ def router() -> APIRouter:
         limit: Annotated[int | None, Query(ge=1, le=1000, description="The page size. By default all.")] = None,
     ) -> Any:
         """Endpoints by name, without their secrets."""
-        found = account.endpoints(search, after=after, limit=limit, only_unhealthy=unhealthy)
-        return [replace(each, secret=None) for each in found]
+        parts = account.endpoint_parts(search, after=after, limit=limit, only_unhealthy=unhealthy)
+        return await json_list(parts, lambda each: EndpointState.model_validate(replace(each, secret=None)))
 
     @routes.get("/endpoints/{endpoint_id}", response_model=EndpointState, responses=documented(404), tags=tags)
     def read(account: Caller, endpoint_id: Name) -> Any:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import aclosing
+from functools import partial
 from typing import Annotated, NamedTuple
 
 from fastapi import APIRouter, Header, Query, Request, Response
@@ -11,17 +13,23 @@ from fastapi.concurrency import run_in_threadpool
 from pydantic_core import to_json
 
 from sardonyx.service.access.event_streams import EventStream
+from sardonyx.service.access.responses import Part, chunks, respond
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
 from sardonyx.service.account import Account
 from sardonyx.service.api.models import NotificationState, Number
+from sardonyx.service.api.pages import array_part
 from sardonyx.service.delivery import atom as feed
 from sardonyx.service.delivery.log import Entry, filter_of
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.buffers import in_parts
+from sardonyx.store.reading.pages import Page
+from sardonyx.store.sizes import PART_BYTES
 
 __all__ = ["router"]
 
+_FEED_ENTRIES = 50
 _QUIET_SECONDS = 15.0
 """So often an open stream says that it is there."""
 
@@ -46,26 +54,46 @@ def router(service: Service) -> APIRouter:
         after: After = 0,
         limit: Annotated[int, Query(ge=1, le=1000)] = 100,
         follow: Annotated[bool, Query(description="Stream JSON lines, and keep following new notifications.")] = False,
+        max_bytes: Annotated[
+            int | None, Query(ge=1, le=8 * PART_BYTES, description="End the page before about this size.")
+        ] = None,
     ) -> Response:
         """Notifications in log order; with `follow`, as a stream of JSON lines, in which empty lines are keep-alives.
 
         If some after `after` were deleted meanwhile, the header `Sardonyx-Gap` has the number of the last one; with
         `follow` it is the first line, `{"gap": {"up_to": NUMBER}}`.
+
+        A page with fewer than `limit` notifications is the end of the log, however large they are. With `max_bytes` a
+        page may end earlier, though not before its first notification; the header `Link` then names the `next` one.
         """
         after, gap, deleted = await _start(service, after)
         if follow:
             return _streaming(account, request, subscription_id, after, gap, deleted, _LINES)
-        # Behind the end of the log others may still be writing smaller numbers.
-        found, now_deleted = await service.log.read(after, limit, filter_of(account.scope, subscription_id))
-        if now_deleted > max(deleted, after):
-            gap = now_deleted
-        headers = None if gap is None else {"Sardonyx-Gap": str(gap)}
-        return Response(
-            b"[" + b",".join(entry.read_by(account.scope.prefix).json for entry in found) + b"]",
-            200,
-            headers,
-            "application/json",
-        )
+        key, prefix = filter_of(account.scope, subscription_id), account.scope.prefix
+        headers = {} if gap is None else {"Sardonyx-Gap": str(gap)}
+
+        async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:
+            nonlocal deleted
+            # Behind the end of the log others may still be writing smaller numbers.
+            page = await service.log.read(last or after, limit, key, most_bytes)
+            if page.deleted_up_to > max(deleted, last or after):
+                if last is not None:  # too late for the header, which the client gets when it asks again
+                    raise ConnectionAbortedError("retention has deleted notifications while their page was sent")
+                deleted, headers["Sardonyx-Gap"] = page.deleted_up_to, str(page.deleted_up_to)
+            return page
+
+        async def parts() -> AsyncGenerator[Part, None]:
+            opening = b"["
+            async with aclosing(in_parts(account.buffer, read_part, limit, max_bytes or PART_BYTES)) as pages:
+                async for page in pages:
+                    if max_bytes is not None and (page.next_bytes or len(page.notifications) == limit):
+                        following = request.url.remove_query_params("key")
+                        following = following.include_query_params(after=page.notifications[-1].number)
+                        headers["Link"], page.next_bytes = f'<?{following.query}>; rel="next"', 0
+                    yield array_part(page, lambda each: Entry(each, prefix).json, opening, b"]")
+                    opening = b","
+
+        return await respond(parts(), "application/json", headers)
 
     @routes.get(
         "/events",
@@ -109,9 +137,7 @@ def router(service: Service) -> APIRouter:
         account: Caller,
         request: Request,
         subscription_id: Annotated[str, Query(description="The subscription.")],
-        key: Annotated[  # noqa: ARG001  the gate has read it
-            str | None, Query(description="An API key, for feed readers that cannot send headers.")
-        ] = None,
+        key: Annotated[str | None, Query(description="An API key, for feed readers that cannot send headers.")] = None,
         if_none_match: Annotated[list[str] | None, Header()] = None,
     ) -> Response:
         """The newest 50 notifications of a subscription, for any feed reader."""
@@ -148,12 +174,14 @@ async def _start(service: Service, after: int | None) -> tuple[int, int | None, 
     return after, deleted if 0 < after < deleted else None, deleted
 
 
-def _as_lines(entries: Sequence[Entry]) -> bytes:
-    return b"".join(entry.json + b"\n" for entry in entries)
+def _as_lines(entries: Sequence[Entry]) -> Iterator[bytes]:
+    for entry in entries:
+        yield from (entry.json, b"\n")
 
 
-def _as_events(entries: Sequence[Entry]) -> bytes:
-    return b"".join(b"id: %d\nevent: notification\ndata: %s\n\n" % (entry.number, entry.json) for entry in entries)
+def _as_events(entries: Sequence[Entry]) -> Iterator[bytes]:
+    for entry in entries:
+        yield from (b"id: %d\nevent: notification\ndata: " % entry.number, entry.json, b"\n\n")
 
 
 class _Form(NamedTuple):
@@ -162,7 +190,7 @@ class _Form(NamedTuple):
     kind: str
     start: Callable[[int], bytes]
     quiet: bytes
-    write: Callable[[Sequence[Entry]], bytes]
+    write: Callable[[Sequence[Entry]], Iterator[bytes]]
     write_gap: Callable[[int], bytes]
 
 
@@ -217,6 +245,8 @@ async def _follow(
                 # Old ones were deleted before a slow reader came to them.
                 yield form.write_gap(follower.gap)
                 follower.gap = None
-            yield form.write(entries)
+            for chunk in chunks(form.write(entries)):
+                yield chunk
+            entries.clear()  # the follower stops counting them with the next `take`
     finally:
         follower.close()

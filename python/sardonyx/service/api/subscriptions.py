@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
 
+from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.api import bulk
 from sardonyx.service.api.models import Number, RegisteredState, SubscriptionFields, SubscriptionState
@@ -54,7 +55,7 @@ def router() -> APIRouter:
         account.unregister(subscription_id)
 
     @routes.get("/subscriptions", response_model=list[SubscriptionState], responses=documented())
-    def search(
+    async def search(
         account: Caller,
         search: Annotated[str, Query(description="A text that the id or the query contains.", max_length=500)] = "",
         stream: str | None = None,
@@ -63,10 +64,8 @@ def router() -> APIRouter:
         limit: Annotated[int, Query(ge=1, le=1000)] = 50,
     ) -> Any:
         """Subscriptions, the oldest first."""
-        return [
-            SubscriptionState.of(each)
-            for each in account.subscriptions(search, stream=stream, after=after, limit=limit, only_suspended=suspended)
-        ]
+        parts = account.subscription_parts(search, stream=stream, after=after, limit=limit, only_suspended=suspended)
+        return await json_list(parts, SubscriptionState.of)
 
     routes.routes += bulk.router().routes
     return routes

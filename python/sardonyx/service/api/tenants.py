@@ -54,6 +54,9 @@ def state_of(account: Account) -> TenantState:
         "keys": sum(key.is_counted for key in account.api_keys()),
         "event_streams": throttle.open_streams,
         "join_state_bytes": account.service.tenant_joins.state_bytes(account.scope.prefix),
+        "subscription_bytes": Holdings(account.store).size(account.scope.prefix),
+        "notification_bytes_per_day": throttle.stored_bytes,
+        "buffered_bytes": max(throttle.buffers.responses.used, throttle.buffers.deliveries.used),
     }
     fields = {name: getattr(tenant, name) for name in Tenant.__dataclass_fields__}
     return TenantState(**fields, effective_quotas=quotas.model_dump(), usage=usage)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shlex
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Annotated
 from urllib.parse import quote
@@ -122,7 +122,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
                 last = max(last, newest[0].number - MANY)
             return account.documents(after=last, stream=stream or None, limit=_SHOWN, only_matched=matched)
 
-        async def new() -> AsyncIterator[str]:
+        async def new() -> AsyncGenerator[str, None]:
             # A browser whose line was interrupted says what it has.
             last, quiet = after if last_event_id is None else last_event_id, 0
             while not service.log.is_closed:
@@ -145,7 +145,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     @routes.get("/documents/{number}", dependencies=turn_by_number(Account.document_size))
     def document(account: Caller, request: Request, number: int) -> Response:
-        story = account.story(number)
+        story = account.story(number, results=False)
         if story is None:
             raise HTTPException(404, f"there is no document {number}; old ones are deleted after a while")
         pages.load_titles([story.document])

@@ -109,14 +109,15 @@ def router(pages: Pages) -> APIRouter:
     def listing(
         account: Account, request: Request, q: str = "", after: str = "", unhealthy: bool = False, **form: Any
     ) -> Response:
-        found = account.endpoints(q.strip(), after=after, limit=_ROWS + 1, only_unhealthy=unhealthy)
+        found, is_last = next(account.endpoint_parts(q.strip(), after=after, limit=_ROWS + 1, only_unhealthy=unhealthy))
+        has_more = len(found) > _ROWS or not is_last
         form |= {
             "q": q.strip(),
             "unhealthy": unhealthy,
             "names": account.endpoint_names(),
             "channels": _channels(account),
         }
-        return pages(request, "endpoints.html", endpoints=found[:_ROWS], has_more=len(found) > _ROWS, **form)
+        return pages(request, "endpoints.html", endpoints=found[:_ROWS], has_more=has_more, **form)
 
     @routes.get("/endpoints")
     def every(

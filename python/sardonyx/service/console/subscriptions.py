@@ -63,16 +63,17 @@ def router(service: Service, pages: Pages) -> APIRouter:
     def search(
         account: Caller, request: Request, q: str = "", stream: str = "", after: int = 0, suspended: bool = False
     ) -> Response:
-        found = account.subscriptions(
+        parts = account.subscription_parts(
             q.strip(), stream=stream or None, after=after, limit=_ROWS + 1, only_suspended=suspended
         )
+        found, is_last = next(parts)
         return pages(
             request,
             "subscriptions.html",
             found=_with_matches(account, found[:_ROWS]),
             suspended=suspended,
             is_silent=_is_silent,
-            has_more=len(found) > _ROWS,
+            has_more=len(found) > _ROWS or not is_last,
             q=q,
             stream=stream,
             after=after,

@@ -34,6 +34,9 @@ _LABELS = {
     "cost_limit": "Cost limit per document",
     "join_window_seconds": "Join window (seconds)",
     "join_state_bytes": "Join state (bytes)",
+    "subscription_bytes": "Size of subscriptions and endpoints (bytes)",
+    "notification_bytes_per_day": "Stored notifications (bytes per day)",
+    "buffered_bytes": "Buffered notifications (bytes)",
 }
 _QUOTAS = {name: _LABELS.get(name, name.replace("_", " ").capitalize()) for name in Quotas.model_fields}
 

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import re
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from functools import cached_property, partial
@@ -15,10 +15,12 @@ from typing import Any
 from pydantic_core import to_json
 
 from sardonyx.service.operations.stalls import Stalls
+from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
 from sardonyx.store import Store
 from sardonyx.store.delivery import log
 from sardonyx.store.delivery.log import Filter
 from sardonyx.store.delivery.log_end import LogEnd
+from sardonyx.store.reading.pages import Page
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import EVERYTHING, Scope, prefix_in, without_prefix
 
@@ -27,6 +29,13 @@ __all__ = ["Entry", "Follower", "Log", "as_fields", "filter_of"]
 _AT_A_TIME = 1000
 _INBOX = 1000
 """A follower that is further behind reads the store instead."""
+_TAKEN_BYTES = 5 * 2**19
+"""The most that a follower takes at a time, or has in its inbox: a hundred notifications with their payloads."""
+_SHARED_BYTES = 4 * 2**20
+"""The most that is read at a time for all followers."""
+_LONGEST_SHARED = 256 * 1024
+"""A larger notification is read by each of its followers, within the buffer of the follower's owner."""
+_OTHER_DOCUMENTS = 100
 _LOOK_SECONDS = 1.0
 """Other processes write too, and nobody says when."""
 _START_POLLS = 25
@@ -38,8 +47,9 @@ _log = logging.getLogger("sardonyx")
 class Entry:
     """A notification with its place in the log, and as JSON, which all who are told share."""
 
-    def __init__(self, notification: StoredNotification, prefix: str = "") -> None:
-        """`prefix` is that of the tenant who reads it."""
+    def __init__(self, notification: StoredNotification, prefix: str = "", size: int = 0) -> None:
+        """`prefix` is that of the tenant who reads it, and `size` what it counts in a `Buffer`."""
+        self.size = size
         self.notification = notification
         self.number = notification.number
         self._prefix = prefix
@@ -51,7 +61,7 @@ class Entry:
 
     def read_by(self, prefix: str) -> Entry:
         """The entry for the tenant of a prefix, or else for the operator."""
-        return Entry(self.notification, prefix) if prefix else self
+        return Entry(self.notification, prefix, self.size) if prefix else self
 
     @cached_property
     def json(self) -> bytes:
@@ -88,9 +98,13 @@ def filter_of(scope: Scope, subscription_id: str | None) -> Filter:
 
 
 class Follower:
-    """Reads the log from some place on, and waits at its end."""
+    """Reads the log from some place on, and waits at its end.
 
-    def __init__(self, log: Log, key: Filter, after: int, deleted: int, prefix: str = "") -> None:
+    Its inbox counts in its owner's buffer, and so does what it has taken, until the next `take`, `rest` or `close`.
+    """
+
+    def __init__(self, log: Log, key: Filter, after: int, deleted: int, prefix: str, buffer: Buffer) -> None:
+        self._queued, self._taken = Lease(buffer), Lease(buffer)
         self._prefix = prefix
         self.position = after
         """The number of the last notification that was taken."""
@@ -103,11 +117,17 @@ class Follower:
         self._is_behind = after < log.end
         self._news = asyncio.Event()
 
-    def offer(self, entries: Iterable[Entry]) -> None:
-        """Take what is new in the log."""
-        if not self._is_behind:
-            self._inbox.extend(entry for entry in entries if entry.number > self.position)
-            if len(self._inbox) > _INBOX:
+    def offer(self, entries: Sequence[Entry], size: int | None) -> None:
+        """Take what is new in the log, of `size` bytes; None if some entries lack their result or payload."""
+        if size is None:
+            self.fall_behind()
+        elif not self._is_behind:
+            if entries[0].number <= self.position:
+                entries = [entry for entry in entries if entry.number > self.position]
+                size = sum(entry.size for entry in entries)
+            self._inbox.extend(entries)
+            size += self._queued.size
+            if len(self._inbox) > _INBOX or size > _TAKEN_BYTES or not self._queued.try_resize(size):
                 self.fall_behind()
         self._news.set()
 
@@ -119,15 +139,29 @@ class Follower:
         """Read the store next."""
         self._is_behind = True
         self._inbox.clear()
+        self._queued.release()
         self._news.set()
 
+    def rest(self, before: int | None = None) -> None:
+        """Hold nothing until the next `take`, which begins again with the notification of the number `before`."""
+        if before is not None:
+            self.position = min(self.position, before - 1)
+        self._taken.release()
+        self.fall_behind()
+
     async def take(self, limit: int = 100, *, waits: bool = True) -> list[Entry]:
-        """The next notifications; waits for one if there is none. Empty at the end of the service."""
+        """The next notifications; waits for one if there is none. Empty at the end of the service.
+
+        They may be fewer than `limit` although more follow, since they are bounded in bytes too.
+        """
+        self._taken.release()
         while not self._log.is_closed:
             if self._is_behind:
                 found = await self._read(limit)
             else:
                 found = [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
+                self._taken.resize(sum(entry.size for entry in found))
+                self._queued.resize(self._queued.size - self._taken.size)
             if found:
                 self.position = found[-1].number
                 return [entry.read_by(self._prefix) for entry in found]
@@ -142,31 +176,64 @@ class Follower:
         return []
 
     async def _read(self, limit: int) -> list[Entry]:
-        # What comes from now on is offered, and goes on where this ends.
-        self._is_behind = False
+        async def read(most_bytes: int) -> Page:
+            # What comes from now on is offered, and goes on where this ends.
+            self._is_behind = False
+            page = await self._log.read(self.position, limit, self._key, most_bytes)
+            if page.next_bytes or len(page.notifications) == limit:
+                self.fall_behind()
+            return page
+
         rewinds = self._log.rewinds
         try:
-            found, deleted = await self._log.read(self.position, limit, self._key)
+            page = await self._taken.read(read, _TAKEN_BYTES)
         except BaseException:
             self.fall_behind()
             raise
         if rewinds != self._log.rewinds:
+            self.rest()
             return []
-        if deleted > max(self._deleted, self.position):
-            self._deleted = self.gap = deleted
-        if len(found) == limit:
+        if page.deleted_up_to > max(self._deleted, self.position):
+            self._deleted = self.gap = page.deleted_up_to
+        return _entries(page)
+
+    async def another(
+        self, after: int, document: tuple[int | None, str] | None, known: Collection[int], turn: int
+    ) -> Entry | None:
+        """The first notification of a document other than `document` (its number and id), out of order.
+
+        Among the documents after a notification's number, `turn` chooses one; notifications of the `known` numbers are
+        passed over. None if there is none, or the buffer has no room for it now.
+        """
+        firsts = await self._log.firsts_of_documents(after, self._key)
+        numbers = [number for number, its in firsts if its != document and number not in known]
+        if not numbers:
+            return None
+        before = numbers[turn % len(numbers)] - 1
+        page = await self._log.read(before, 1, self._key, FREE_BYTES)
+        if page.next_bytes:
+            # Waiting for room while holding some could wait for ever.
             self.fall_behind()
-        return found
+            size = self._taken.size + page.next_bytes
+            if not (self._taken.is_alone or self._taken.try_resize(size)):
+                return None
+            self._taken.resize(size)
+            page = await self._log.read(before, 1, self._key, page.next_bytes)
+        return next((entry.read_by(self._prefix) for entry in _entries(page)), None)
 
     def close(self) -> None:
         """Stop following."""
+        self.rest()
         self._log.forget(self, self._key)
 
 
 class Log:
     """The log of one store."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, buffers_of: Callable[[str], Buffers] | None = None) -> None:
+        """`buffers_of` gives the buffers of the tenant of a prefix, or else those of the operator."""
+        shared = Buffers.of(32 * _SHARED_BYTES)
+        self._buffers_of = buffers_of or (lambda _prefix: shared)
         self.end = 0
         """Up to this number all notifications are there for good, and were offered to all followers."""
         self.last_at_start = 0
@@ -204,7 +271,10 @@ class Log:
         The follower knows that old ones were `deleted` up to a number; of later ones it tells.
         """
         key = filter_of(scope, subscription_id) if endpoint is None else ("endpoint", endpoint)
-        follower = Follower(self, key, after, deleted, scope.prefix or prefix_in(endpoint))
+        prefix = scope.prefix or prefix_in(endpoint)
+        buffers = self._buffers_of(prefix)
+        buffer = buffers.responses if endpoint is None else buffers.deliveries
+        follower = Follower(self, key, after, deleted, prefix, buffer)
         self._followers.setdefault(key, set()).add(follower)
         self._newcomers.add(follower)
         if endpoint is None:
@@ -273,9 +343,10 @@ class Log:
         while self.end < up_to:
             self._newcomers.clear()
             filters = set(self._stream_filters)
-            found = []
+            page = Page()
             if self._followers:
-                found = await self.stalls.run("reading the log", self._read_followed, self.end, up_to, filters)
+                page = await self.stalls.run("reading the log", self._read_followed, self.end, up_to, filters)
+            found = _entries(page)
             by_key: dict[Filter, list[Entry]] = {}
             for entry in found:
                 endpoint, name = entry.notification.endpoint or "", entry.notification.subscription_id
@@ -284,12 +355,14 @@ class Log:
                         by_key.setdefault(key, []).append(entry)
             # Nothing may come between these: a follower that reads the store reads up to the end.
             for key, entries in by_key.items():
+                sizes = [entry.size for entry in entries]
+                size = sum(sizes) if max(sizes) <= _LONGEST_SHARED else None
                 for follower in self._followers.get(key, ()):
-                    follower.offer(entries)
+                    follower.offer(entries, size)
             # Those who came during the read, and whose notifications are perhaps not among these.
             for follower in self._newcomers:
                 follower.fall_behind()
-            self.end = found[-1].number if len(found) == _AT_A_TIME else up_to
+            self.end = found[-1].number if len(found) == _AT_A_TIME or page.next_bytes else up_to
 
     async def _rewind(self, number: int) -> None:
         _log.error(
@@ -307,14 +380,26 @@ class Log:
             await self.on_rewind(number)
         self._log_end.rewound_to = None
 
-    def _read_followed(self, after: int, up_to: int, followed: AbstractSet[Filter]) -> list[Entry]:
+    def _read_followed(self, after: int, up_to: int, followed: AbstractSet[Filter]) -> Page:
         """The next notifications that somebody follows, and perhaps others."""
-        return [Entry(each) for each in log.read_any(self._store, after, up_to, _AT_A_TIME, followed)]
+        return log.read_any(
+            self._store, after, up_to, followed, limit=_AT_A_TIME, most_bytes=_SHARED_BYTES, longest=_LONGEST_SHARED
+        )
 
-    async def read(self, after: int, limit: int, key: Filter) -> tuple[list[Entry], int]:
-        """The next notifications up to `end`, and the highest number that retention had deleted by then."""
+    async def read(self, after: int, limit: int, key: Filter, most_bytes: int) -> Page:
+        """The next notifications up to `end` that fit into a number of bytes."""
         # A client's slow search for its notifications holds up no endpoint.
+        work = partial(log.read, self._store, after, self.end, limit, key, most_bytes)
         is_delivery = key is not None and key[0] == "endpoint"
-        run = partial(self.stalls.run, "reading an endpoint's backlog") if is_delivery else asyncio.to_thread
-        found, deleted = await run(log.read, self._store, after, self.end, limit, key)
-        return [Entry(each) for each in found], deleted
+        return await (
+            self.stalls.run("reading an endpoint's backlog", work) if is_delivery else asyncio.to_thread(work)
+        )
+
+    async def firsts_of_documents(self, after: int, key: Filter) -> list[tuple[int, Any]]:
+        """For each of the next documents, the number of its first notification, and the document's number and id."""
+        arguments = (self._store, after, self.end, _OTHER_DOCUMENTS, key)
+        return await self.stalls.run("reading an endpoint's backlog", log.firsts_of_documents, *arguments)
+
+
+def _entries(page: Page) -> list[Entry]:
+    return [Entry(each, size=size) for each, size in zip(page.notifications, page.sizes, strict=True)]

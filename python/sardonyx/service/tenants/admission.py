@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cached_property
 from typing import Any, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
-from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError, from_core
+from sardonyx.errors import InvalidFieldError, QuotaError, SardonyxError, SettingsError, from_core
 from sardonyx.model import Subscription
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.tenants.quotas import exceeded
+from sardonyx.service.tenants.quotas import Quotas, exceeded
+from sardonyx.service.tenants.sizes import is_too_large, subscription_bytes, too_large, too_much
+from sardonyx.store.documents import is_storable
 from sardonyx.store.scope import NOTICES, Scope, prefix_in, tenant_of
-from sardonyx.store.tenants import Holdings
+from sardonyx.store.sizes import size_of
+from sardonyx.store.tenants import ENDPOINT_COLUMNS, WEIGHTS, Holdings
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.tabular import FIELDS
 
-__all__ = ["Extent", "extent_of", "refusals", "stream_refusal"]
+__all__ = ["Extent", "Screen", "check_endpoint", "extent_of", "measure", "refusals", "stream_refusal"]
 
 _UNNAMED = "\0"
 """Stands for the stream of a block that names none."""
@@ -54,11 +58,8 @@ def stream_refusal(scope: Scope, stream: str | None) -> InvalidFieldError:
 
 def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table: pa.Table) -> _Refusals:
     """The rows that may not be registered, which have their stored ids. Raises `SettingsError` for a removed caller."""
-    is_prefixed = pc.or_kleene(*(pc.starts_with(table[name], "@") for name in ("subscription_id", "endpoint")))
-    numbers = pc.indices_nonzero(is_prefixed.combine_chunks())
     by_prefix: dict[str, dict[int, dict[str, Any]]] = {}
-    rows = table.select([*FIELDS, "endpoint", "delay_seconds"]).take(numbers).to_pylist()
-    for number, row in zip(numbers.to_pylist(), rows, strict=True):
+    for number, row in _prefixed_rows(table):
         by_prefix.setdefault(prefix_in(row["subscription_id"]), {})[number] = row
     names = list(filter(None, map(tenant_of, by_prefix)))
     scopes = {scope.prefix: scope for scope in map(Scope, holdings.tenants(names) if names else ())}
@@ -73,6 +74,61 @@ def refusals(settings: ServiceSettings, caller: Scope, holdings: Holdings, table
             yield from _Admission(settings, scopes[prefix], holdings).refusals(own)
 
 
+def _prefixed_rows(table: pa.Table) -> Iterator[tuple[int, dict[str, Any]]]:
+    """The rows that may concern a tenant, with their numbers."""
+    is_prefixed = pc.or_kleene(*(pc.starts_with(table[name], "@") for name in ("subscription_id", "endpoint")))
+    numbers = pc.indices_nonzero(is_prefixed.combine_chunks())
+    rows = table.select([*FIELDS, "endpoint", "delay_seconds", "area"]).take(numbers).to_pylist()
+    return zip(numbers.to_pylist(), rows, strict=True)
+
+
+def measure(table: pa.Table) -> dict[str, int]:
+    """By stored id, what the rows of tenants count against `quotas.subscription_bytes`."""
+    return {row["subscription_id"]: subscription_bytes(row) for _, row in _prefixed_rows(table)}
+
+
+class Screen:
+    """Refuses what cannot fit into a tenant's quota before it is compiled. For one registration, or one draft."""
+
+    def __init__(self, holdings: Holdings, scope: Scope, quotas: Quotas) -> None:
+        self._holdings, self._scope, self._quotas = holdings, scope, quotas
+        self._total = 0
+
+    def __call__(self, table: pa.Table) -> _Refusals:
+        """The refused rows of the next batch, which has ids as the tenant writes them."""
+        for number, row in enumerate(table.select(list(WEIGHTS)).to_pylist()):
+            if (error := self.refusal(row)) is not None:
+                yield number, error
+
+    def refusal(self, row: Mapping[str, Any]) -> QuotaError | None:
+        """Why a further subscription cannot fit, if it cannot. What is stored already always fits."""
+        size = subscription_bytes(row)
+        if is_too_large(size, self._quotas) and size > self._stored_size(row["subscription_id"] or ""):
+            return too_large(size, self._quotas)
+        if self._total + size > self._quotas.subscription_bytes and self._total + size > self._former_total:
+            return too_much(self._total + size, self._quotas)
+        self._total += size
+        return None
+
+    def _stored_size(self, name: str) -> int:
+        names = [self._scope.stored(name)] if is_storable(name) else []
+        return sum(map(subscription_bytes, self._holdings.weighed(names)))
+
+    @cached_property
+    def _former_total(self) -> int:
+        """Room for a tenant beyond its quota to import its own export; sizes of earlier releases are too low."""
+        size = self._holdings.size(self._scope.prefix)
+        return 2 * size if size > self._quotas.subscription_bytes else 0
+
+
+def check_endpoint(holdings: Holdings, quotas: Quotas, endpoint_id: str, columns: Mapping[str, Any]) -> None:
+    """Raise `QuotaError` if a tenant's endpoint, given by its stored id, has no room to get these columns."""
+    names = columns.keys() & ENDPOINT_COLUMNS
+    growth = sum(size_of(columns[name]) for name in names) - holdings.endpoint_size(endpoint_id, names)
+    if growth > 0 and (total := holdings.size(prefix_in(endpoint_id)) + growth) > quotas.subscription_bytes:
+        raise too_much(total, quotas)
+
+
 class _Admission:
     """The checks for the rows of one tenant."""
 
@@ -83,6 +139,7 @@ class _Admission:
 
     def refusals(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
         errors = dict(self._over_quota(rows)) | dict(self._delays(rows))
+        errors |= self._too_large({number: row for number, row in rows.items() if number not in errors})
         rows = {number: row for number, row in rows.items() if number not in errors}
         plain = (*self._shared, self._scope.prefix + NOTICES)
         isolated = {at: row for at, row in rows.items() if row["language"] == "xscl" or row["stream"] not in plain}
@@ -99,18 +156,37 @@ class _Admission:
             for number in new[max(room, 0) :]:
                 yield number, exceeded("subscriptions", limit, "too many subscriptions")
 
+    def _too_large(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
+        """A subscription that does not grow is never refused, also where the tenant is beyond its quota."""
+        quotas, total = self._quotas, self._holdings.size(self._scope.prefix)
+        sizes = {number: subscription_bytes(row) for number, row in rows.items()}
+        if total + sum(sizes.values()) <= quotas.subscription_bytes and not is_too_large(
+            max(sizes.values(), default=0), quotas
+        ):
+            return
+        stored = self._holdings.weighed([row["subscription_id"] for row in rows.values()])
+        former = {row["subscription_id"]: subscription_bytes(row) for row in stored}
+        for number, size in sizes.items():
+            growth = size - former.get(rows[number]["subscription_id"], 0)
+            if growth > 0 and is_too_large(size, quotas):
+                yield number, too_large(size, quotas)
+            elif growth > 0 and total + growth > quotas.subscription_bytes:
+                yield number, too_much(total + growth, quotas)
+            else:
+                total += growth
+
     def _delays(self, rows: dict[int, dict[str, Any]]) -> _Refusals:
         delays = {number: row["delay_seconds"] for number, row in rows.items() if row["delay_seconds"] is not None}
         longest, most = self._quotas.delay_seconds, self._quotas.subscriptions
-        is_full = bool(delays) and self._holdings.replaced(self._scope.prefix) > most
+        count, size = self._holdings.replaced(self._scope.prefix) if delays else (0, 0)
+        cause = "too many replaced subscriptions still have delayed notifications"
         for number, seconds in delays.items():
             if seconds > longest:
                 yield number, exceeded("delay_seconds", longest, "the delay is too long")
-            elif is_full:
-                yield (
-                    number,
-                    exceeded("subscriptions", most, "too many replaced subscriptions still have delayed notifications"),
-                )
+            elif count > most:
+                yield number, exceeded("subscriptions", most, cause)
+            elif size > self._quotas.subscription_bytes:
+                yield number, exceeded("subscription_bytes", self._quotas.subscription_bytes, cause)
 
     def _check_isolated(self, rows: dict[int, dict[str, Any]], replaced: set[str]) -> dict[int, SardonyxError]:
         """Joins, and readers of streams that only a join can feed."""

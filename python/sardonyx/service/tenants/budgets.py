@@ -69,6 +69,23 @@ class FairMatcher:
         self._shares = self._most_shares = 1
         self._chunk, self._generation, self._calm = _SMALLEST_CHUNK, -1, 0
         self._patience = _CALM_DOCUMENTS
+        self._transformations = (-1, 0)
+        """A generation of the broker, and how many transformations it has."""
+
+    @property
+    def shares(self) -> int:
+        """The first pass gives each document one of so many shares of the budgets of cost and output."""
+        most = max(1, self._tenants.settings.broker.limits.cost_limit // self._tenants.lowest_cost_limit)
+        if most != self._most_shares:
+            self._shares = self._most_shares = most
+        return self._shares
+
+    @property
+    def has_transformations(self) -> bool:
+        """Whether any subscription of the broker makes results."""
+        if (generation := self._broker.generation) != self._transformations[0]:
+            self._transformations = (generation, self._broker.index.stats().get("transformations", 0))
+        return self._transformations[1] > 0
 
     def __call__(self, documents: Sequence[Document]) -> Matches:
         """Match documents with distinct ids."""
@@ -76,13 +93,10 @@ class FairMatcher:
             return self._match(documents)
         if self._generation != self._broker.generation:
             self._chunk, self._generation = _SMALLEST_CHUNK, self._broker.generation
-        most = max(1, self._tenants.settings.broker.limits.cost_limit // self._tenants.lowest_cost_limit)
-        if most != self._most_shares:
-            self._shares = self._most_shares = most
         found, start = Matches(), 0
         while chunk := documents[start : start + self._chunk]:
             start += len(chunk)
-            matches = self._match(chunk, self._shares)
+            matches = self._match(chunk, self.shares)
             if any(letter.kind == "cost_limit" for letter in matches.letters):
                 self._chunk, self._calm = _SMALLEST_CHUNK, 0
                 self._settle(matches, chunk)

@@ -6,13 +6,14 @@ import asyncio
 import math
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 
 from pydantic import Field
 
 from sardonyx.errors import QuotaError
 from sardonyx.service.clock import Clock
+from sardonyx.service.tenants.buffers import Buffers
 from sardonyx.settings import BrokerSettings, Settings
 
 __all__ = ["Quotas", "Throttle", "ThrottledError", "exceeded", "within"]
@@ -21,6 +22,9 @@ _MIB = 2**20
 _BURST_SECONDS = 10
 _CONCURRENT_REQUESTS = 4
 """A tenant's further requests wait, so that it cannot occupy the thread pool."""
+_WAITING_REQUESTS = 500
+_CONCURRENT_READS = 2
+"""Of the log, for a tenant's responses, and again for its endpoints."""
 _thread = threading.local()
 
 
@@ -57,6 +61,25 @@ class Quotas(Settings, frozen=True):
         default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
     )
     join_state_bytes: int = Field(default=64 * _MIB, ge=1024, le=2**50, description="The state of all its joins.")
+    subscription_bytes: int = Field(
+        default=64 * _MIB,
+        ge=0,
+        le=2**50,
+        description="The size of its subscriptions and endpoints. A query counts 32 times its text, for its compiled "
+        "form. One subscription or draft may take an eighth.",
+    )
+    notification_bytes_per_day: int = Field(
+        default=512 * _MIB,
+        ge=1,
+        le=2**50,
+        description="Stored notifications with their results, and dead letters; a burst may use a day's worth.",
+    )
+    buffered_bytes: int = Field(
+        default=16 * _MIB,
+        ge=1,
+        le=2**50,
+        description="Notifications in memory for its responses and event streams; its endpoints have as much again.",
+    )
 
 
 class ThrottledError(QuotaError):
@@ -103,14 +126,21 @@ class _Bucket:
             self._tokens -= tokens
             return 0
 
+    @property
+    def used(self) -> float:
+        """The tokens that were taken, and have not come back yet."""
+        self.take(0, may_owe=True)
+        return self._capacity - self._tokens
+
 
 class Throttle:
-    """The rates of one tenant. Thread-safe, except for `turns` and `open_streams`, which belong to the event loop."""
+    """The rates of one tenant. Thread-safe, except that turns, buffers and streams belong to the event loop."""
 
     def __init__(self, quotas: Quotas, clock: Clock) -> None:
         self._clock = clock
-        self.turns = asyncio.Semaphore(_CONCURRENT_REQUESTS)
-        self.open_streams = 0
+        self._turns = asyncio.Semaphore(_CONCURRENT_REQUESTS)
+        self.open_streams = self.waiting_requests = 0
+        self.buffers = Buffers.of(quotas.buffered_bytes, _CONCURRENT_READS)
         self.configure(quotas)
 
     def configure(self, quotas: Quotas) -> None:
@@ -118,6 +148,33 @@ class Throttle:
         self._quotas, rate, cpu = quotas, quotas.requests_per_second, quotas.cpu_seconds_per_minute
         self._requests = _Bucket(self._clock, rate, max(rate * _BURST_SECONDS, 1))
         self._cpu = _Bucket(self._clock, cpu / 60, cpu)
+        stored = quotas.notification_bytes_per_day
+        self._stored = _Bucket(self._clock, stored / 86_400, stored)
+        self.buffers.responses.limit = self.buffers.deliveries.limit = quotas.buffered_bytes
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Wait until fewer than four requests of the tenant run. Raises `ThrottledError` if too many wait."""
+        if self.waiting_requests >= _WAITING_REQUESTS:
+            raise ThrottledError(f"{self.waiting_requests} of your requests wait for their turn; read the responses")
+        self.waiting_requests += 1
+        try:
+            await self._turns.acquire()
+        finally:
+            self.waiting_requests -= 1
+        try:
+            yield
+        finally:
+            self._turns.release()
+
+    def try_store(self, size: int) -> bool:
+        """Count bytes of notifications; False, and nothing is counted, if they exceed the quota."""
+        return not self._stored.take(size)
+
+    @property
+    def stored_bytes(self) -> int:
+        """How much of `notification_bytes_per_day` is used."""
+        return round(self._stored.used)
 
     def admit(self) -> None:
         """Count a request. Raises `ThrottledError`."""

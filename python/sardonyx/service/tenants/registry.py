@@ -10,6 +10,7 @@ from functools import cached_property
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.settings import RequestLimits, ServiceSettings
+from sardonyx.service.tenants.buffers import Buffers
 from sardonyx.service.tenants.quotas import Quotas, Throttle, within
 from sardonyx.service.tenants.strikes import Strikes
 from sardonyx.settings import BrokerSettings
@@ -63,6 +64,7 @@ class Tenants:
     def __init__(self, store: Store, settings: ServiceSettings, clock: Clock) -> None:
         self.settings, self._clock = settings, clock
         self.operator = Owner(settings)
+        self._operators_buffers = Buffers.of(settings.limits.buffered_bytes // 4)
         self.strikes = Strikes(clock)
         self.changing = asyncio.Lock()
         self.lowest_cost_limit = settings.quotas.cost_limit
@@ -100,6 +102,11 @@ class Tenants:
     def budget(self, stored_id: str, document_bytes: int) -> BrokerSettings:
         """`Owner.budget` of a subscription's owner."""
         return self.owner_of(stored_id).budget(document_bytes)
+
+    def buffers_of(self, stored_id: str | None) -> Buffers:
+        """The buffers of whom a stored id or a prefix belongs to."""
+        throttle = self.owner_of(stored_id).throttle
+        return self._operators_buffers if throttle is None else throttle.buffers
 
     def confined(self, select: Select) -> Select:
         """A selection that keeps a tenant's notices from subscriptions of the operator that name no stream."""

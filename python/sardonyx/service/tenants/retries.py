@@ -5,17 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sardonyx.errors import InvalidFieldError
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import Areas
 from sardonyx.service.backtesting import alone
 from sardonyx.service.formats.recipients import Recipients
 from sardonyx.service.formats.references import References, Streams
 from sardonyx.service.tenants.registry import Owner
+from sardonyx.service.tenants.storage import no_room, row_bytes
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.notifications import resolving
 from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
+from sardonyx.store.sizes import size_of
 
 __all__ = ["retry"]
 
@@ -44,6 +46,13 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
     published = Published(stored.document_id, stored.stream, generation, stored.number)
     if found.letters:
         return replace(published, refused=found.letters[0], dead_letter=number)
+    result = found.results[document.document_id].get(name)
+    row = (stored.number, stored.document_id, queries.scope.stored(name), result, None)
+    if found.ids[document.document_id] and owner.throttle is not None and owner.quotas is not None:
+        size = row_bytes(row) + size_of(result)
+        if not owner.throttle.try_store(size):
+            refused = DeadLetter("quota", no_room(size, owner.quotas).message, document_id=stored.document_id)
+            return replace(published, refused=refused, dead_letter=number)
     subscription = replace(known.subscription, subscription_id=queries.scope.stored(name))
     areas, stored_id = Areas(), subscription.subscription_id
     areas.update({stored_id: known.area})
@@ -57,7 +66,6 @@ def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generat
             return published
         lookup = Lookup(connection)
         if stored_id not in lookup.recipients(stored.number):
-            result = found.results[document.document_id].get(name)
-            lookup.notify([(stored.number, stored.document_id, stored_id, result, None)])
+            lookup.notify([row])
             recipients.forward(lookup)
     return replace(published, subscriptions=(name,))

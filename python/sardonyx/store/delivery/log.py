@@ -4,28 +4,40 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from datetime import datetime, timedelta
+from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
-from sardonyx.store.contents import as_records
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
-from sardonyx.store.records import StoredNotification
+from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
 
 _MANY_FOLLOWED = 300
+_LOOKED_AHEAD = 10_000
 LONGEST_PAYLOAD = 20_000
 """Bytes of a document that comes with its notification; longer ones are to be fetched."""
 Filter = tuple[str, str] | None
 """`endpoint`, `subscription_id` or a tenant's `prefix`, and its value; None selects all notifications."""
-_Page = list[StoredNotification]
 _notification = tables.notification.c
 
 
-def read(store: Store, after: int, up_to: int, limit: int, key: Filter) -> tuple[_Page, int]:
-    """The next notifications, and the highest number that retention had deleted when they were read."""
-    found = _select(store, after, up_to, limit, _condition(key))
+def read(store: Store, after: int, up_to: int, limit: int, key: Filter, most_bytes: int) -> Page:
+    """The next notifications that fit into a number of bytes, with `deleted_up_to`."""
+    asked = _between(after, up_to, limit, _condition(key))
     with store.reading() as connection:
-        return found, int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+        page = read_page(connection, store.notification_ids, asked, most_bytes, payload_bytes=LONGEST_PAYLOAD)
+        page.deleted_up_to = int(connection.scalar(sa.select(tables.store.c.deleted_up_to)) or 0)
+    return page
+
+
+def firsts_of_documents(store: Store, after: int, up_to: int, limit: int, key: Filter) -> list[tuple[int, Any]]:
+    """For each of the next documents, the number of its first notification, and the document's number and id."""
+    columns = (_notification.number, _notification.document, _notification.document_id)
+    rows = _between(after, up_to, _LOOKED_AHEAD, _condition(key)).with_only_columns(*columns).subquery().c
+    first = sa.func.min(rows.number)
+    asked = sa.select(first, rows.document, rows.document_id).group_by(rows.document, rows.document_id)
+    with store.reading() as connection:
+        return [(row[0], tuple(row[1:])) for row in connection.execute(asked.order_by(first).limit(limit))]
 
 
 def _condition(key: Filter) -> sa.ColumnElement[bool]:
@@ -34,8 +46,10 @@ def _condition(key: Filter) -> sa.ColumnElement[bool]:
     return is_prefixed(_notification.subscription_id, key[1]) if key[0] == "prefix" else _notification[key[0]] == key[1]
 
 
-def read_any(store: Store, after: int, up_to: int, limit: int, keys: Collection[Filter]) -> _Page:
-    """The next notifications that have an endpoint or pass one of the filters, and perhaps others."""
+def read_any(
+    store: Store, after: int, up_to: int, keys: Collection[Filter], *, limit: int, most_bytes: int, longest: int
+) -> Page:
+    """The next notifications that have an endpoint or pass one of the filters, and perhaps others; see `read_page`."""
     names = [key[1] for key in keys if key is not None and key[0] == "subscription_id"]
     prefixes = [key[1] for key in keys if key is not None and key[0] == "prefix"]
     column = _notification.subscription_id
@@ -43,14 +57,15 @@ def read_any(store: Store, after: int, up_to: int, limit: int, keys: Collection[
     if prefixes:
         wanted |= has_prefix(column) & prefix_of(column).in_(prefixes)
     is_all = None in keys or len(names) + len(prefixes) > _MANY_FOLLOWED
-    return _select(store, after, up_to, limit, sa.true() if is_all else wanted)
-
-
-def _select(store: Store, after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool]) -> _Page:
-    asked = sa.select(tables.notification).where(wanted, _notification.number > after, _notification.number <= up_to)
+    asked = _between(after, up_to, limit, sa.true() if is_all else wanted)
     with store.reading() as connection:
-        rows = connection.execute(asked.order_by(_notification.number).limit(limit)).all()
-        return as_records(connection, store.notification_ids, rows, LONGEST_PAYLOAD)
+        ids = store.notification_ids
+        return read_page(connection, ids, asked, most_bytes, payload_bytes=LONGEST_PAYLOAD, longest=longest)
+
+
+def _between(after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool]) -> sa.Select[*tuple[Any, ...]]:
+    asked = NOTIFICATIONS.where(wanted, _notification.number > after, _notification.number <= up_to)
+    return asked.order_by(_notification.number).limit(limit)
 
 
 def number_before(store: Store, since: datetime | None) -> int:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from typing import Any
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, TypeVar
 
 import sqlalchemy as sa
 
 from sardonyx.model import Subscription
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store, tables
-from sardonyx.store.contents import as_records
+from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.reading import history, search
+from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
 from sardonyx.store.records import (
     Attempt,
     Cause,
@@ -26,6 +28,7 @@ from sardonyx.store.records import (
     Story,
 )
 from sardonyx.store.scope import EVERYTHING, Scope
+from sardonyx.store.sizes import PART_BYTES, bytes_of
 from sardonyx.store.tenants import as_subscription
 
 __all__ = ["MANY", "Queries", "next_stream"]
@@ -34,6 +37,8 @@ MANY = 10_000
 """Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
 _TOLD = 1000
 """Notifications in the story of one document."""
+_PART_ROWS = 1000
+_Record = TypeVar("_Record")
 
 _subscription, _document, _notification = tables.subscription.c, tables.document.c, tables.notification.c
 _letter, _attempt, _endpoint = tables.dead_letter.c, tables.attempt.c, tables.endpoint.c
@@ -60,6 +65,8 @@ _BACKLOG = (
     .limit(MANY)
 )
 _WAITING = sa.select(sa.func.count()).select_from(_BACKLOG.subquery()).label("waiting")
+_SUBSCRIPTION_BYTES = bytes_of(*(_subscription[name] for name in ("subscription_id", "query", "namespaces", "area")))
+_ENDPOINT_BYTES = bytes_of(_endpoint.url, _endpoint.secret, _endpoint.headers, _endpoint.recipient)
 _IS_FAILING, _IS_PAUSED = _endpoint.attempts > 0, _endpoint.paused_at.is_not(None)
 
 
@@ -98,18 +105,62 @@ class Queries:
         only_suspended: bool = False,
     ) -> list[StoredSubscription]:
         """Subscriptions whose id or query contains a text, in the order of their numbers, behind the number `after`."""
+        parts = self.subscription_parts(
+            search_for, stream=stream, after=after, limit=limit, only_suspended=only_suspended
+        )
+        return [each for part, _ in parts for each in part]
+
+    def subscription_parts(
+        self,
+        search_for: str = "",
+        *,
+        stream: str | None = None,
+        after: int = 0,
+        limit: int | None = 50,
+        only_suspended: bool = False,
+    ) -> Iterator[tuple[list[StoredSubscription], bool]]:
+        """As `subscriptions`, in parts of about 1 MiB, each with whether it is the last. There is at least one."""
         asked = self._subscriptions().order_by(_subscription.number)
         stream = None if stream is None else self.scope.stored_stream(stream)
-        with self.store.reading() as connection:
-            if search_for and not only_suspended:
-                numbers = search.find(connection, search_for, stream, after, limit, self.scope)
-                asked = asked.where(_subscription.number.in_(numbers))
-            else:
-                asked = asked.where(_subscription.number > after).limit(limit)
-                asked = asked if stream is None else asked.where(_subscription.stream == stream)
-            if only_suspended:
-                asked = asked.where(_subscription.suspended_at.is_not(None), search.contains(search_for, self.scope))
-            return [self._as_subscription(row) for row in connection.execute(asked).all()]
+        if search_for and not only_suspended:
+            with self.store.reading() as connection:
+                numbers = search.find(
+                    connection, search_for, stream, after, sys.maxsize if limit is None else limit, self.scope
+                )
+            asked = asked.where(_subscription.number.in_(numbers))
+        else:
+            asked = asked.where(_subscription.number > after)
+            asked = asked if stream is None else asked.where(_subscription.stream == stream)
+        if only_suspended:
+            asked = asked.where(_subscription.suspended_at.is_not(None), search.contains(search_for, self.scope))
+        yield from self._parts(asked, limit, _subscription.number, _SUBSCRIPTION_BYTES, self._as_subscription)
+
+    def _parts(
+        self,
+        asked: sa.Select[*tuple[Any, ...]],
+        limit: int | None,
+        key: sa.Column[Any],
+        size: sa.ColumnElement[int],
+        record: Callable[[Any], _Record],
+    ) -> Iterator[tuple[list[_Record], bool]]:
+        """Up to `limit` rows of a query that is ordered by `key`. No transaction stays open between two parts."""
+        rest = asked
+        while True:
+            wanted = _PART_ROWS if limit is None else min(limit, _PART_ROWS)
+            with self.store.reading() as connection:
+                count, used, is_cut = 0, 0, False
+                with connection.execute(rest.with_only_columns(key, size).limit(wanted)) as sizes:
+                    for name, own in sizes:
+                        if is_cut := count > 0 and used + own > PART_BYTES:
+                            break
+                        count, used, last = count + 1, used + own, name
+                part = [record(row) for row in connection.execute(rest.limit(count))] if count else []
+            limit = None if limit is None else limit - count
+            is_last = limit == 0 or (count < wanted and not is_cut)
+            yield part, is_last
+            if is_last:
+                return
+            rest = asked.where(key > last)
 
     def all_delayed(self) -> dict[str, Subscription]:
         """The subscriptions that have a delay, by id."""
@@ -208,12 +259,12 @@ class Queries:
         with self.store.reading() as connection:
             return [SourceState(*row) for row in connection.execute(asked.order_by(tables.source.c.source_id))]
 
-    def story(self, number: int) -> Story | None:
-        """What happened to a document, from its arrival to its delivery."""
+    def story(self, number: int, *, results: bool = True) -> Story | None:
+        """What happened to a document, from its arrival to its delivery; `results` are those of its notifications."""
         document = self.document(number)
         if document is None:
             return None
-        told = self.notifications(document=number, limit=_TOLD)
+        told = self.notification_page(document=number, limit=_TOLD, longest=None if results else 0).notifications
         places: dict[str, list[int]] = {}
         for each in told:
             if each.endpoint is not None:
@@ -248,7 +299,31 @@ class Queries:
         newest: bool = False,
     ) -> list[StoredNotification]:
         """Notifications behind a place in the log, in its order, or the `newest` first."""
-        asked = sa.select(tables.notification).where(_notification.number > after)
+        return self.notification_page(
+            subscription_id=subscription_id, endpoint=endpoint, document=document, after=after, limit=limit,
+            newest=newest,
+        ).notifications  # fmt: skip
+
+    def notification_page(
+        self,
+        *,
+        subscription_id: str | None = None,
+        endpoint: str | None = None,
+        document: int | None = None,
+        after: int = 0,
+        before: int | None = None,
+        limit: int = 100,
+        newest: bool = False,
+        most_bytes: int | None = None,
+        longest: int | None = None,
+    ) -> Page:
+        """As `notifications`, below the number `before`, and only the first that fit into `most_bytes`.
+
+        A notification of more than `longest` bytes comes without its result and payload.
+        """
+        asked = NOTIFICATIONS.where(_notification.number > after)
+        if before is not None:
+            asked = asked.where(_notification.number < before)
         if subscription_id is None and endpoint is None:  # these have the prefix, and better indexes
             owns = self.scope.owns if document is None else self.scope.owns_row
             asked = asked.where(owns(_notification.subscription_id))
@@ -261,8 +336,9 @@ class Queries:
                 asked = asked.where(column == value)
         asked = asked.order_by(_notification.number.desc() if newest else _notification.number).limit(limit)
         with self.store.reading() as connection:
-            found = as_records(connection, self.store.notification_ids, connection.execute(asked).all())
-        return [self.scope.record(each) for each in found]
+            page = read_page(connection, self.store.notification_ids, asked, most_bytes, longest=longest)
+        page.notifications = [self.scope.record(each) for each in page.notifications]
+        return page
 
     def newest_matches(self, subscription_id: str, limit: int) -> Sequence[Any]:
         """Rows of `document`, `document_id` and `notified_at` for one subscription, without loading results."""
@@ -275,6 +351,13 @@ class Queries:
 
         `only_unhealthy` selects those that are failing or paused.
         """
+        parts = self.endpoint_parts(search_for, after=after, limit=limit, only_unhealthy=only_unhealthy)
+        return [each for part, _ in parts for each in part]
+
+    def endpoint_parts(
+        self, search_for: str = "", *, after: str = "", limit: int | None = None, only_unhealthy: bool = False
+    ) -> Iterator[tuple[list[EndpointState], bool]]:
+        """As `endpoints`, in parts of about 1 MiB, each with whether it is the last. There is at least one."""
         asked = self._endpoints().where(_endpoint.endpoint_id > self.scope.stored(after))
         if search_for:
             columns = (
@@ -286,9 +369,10 @@ class Queries:
             asked = asked.where(sa.or_(*(column.icontains(search_for, autoescape=True) for column in columns)))
         if only_unhealthy:
             asked = asked.where(_IS_FAILING | _IS_PAUSED)
-        with self.store.reading() as connection:
-            rows = connection.execute(asked.order_by(_endpoint.endpoint_id).limit(limit))
-            return [self.scope.record(_as_endpoint(row)) for row in rows]
+        key = _endpoint.endpoint_id
+        return self._parts(
+            asked.order_by(key), limit, key, _ENDPOINT_BYTES, lambda row: self.scope.record(_as_endpoint(row))
+        )
 
     def endpoint_names(self, most: int = 100) -> list[str] | None:
         """The names of all endpoints; None if there are more than `most`."""
@@ -394,7 +478,12 @@ def next_stream(connection: sa.Connection, after: str | None) -> str | None:
 
 
 _LETTER = (
-    *(column for column in tables.dead_letter.c if column.name not in ("payload", "document_id", "stream")),
+    *(column for column in tables.dead_letter.c if column.name not in ("payload", "document_id", "stream", "message")),
+    # Earlier releases stored messages of any length.
+    sa.case(
+        (sa.func.length(_letter.message) <= LONGEST_MESSAGE, _letter.message),
+        else_=sa.func.substr(_letter.message, 1, LONGEST_MESSAGE - 1, type_=sa.Text) + "…",
+    ).label("message"),
     # A letter about a stored document has only its number.
     *(
         sa.func.coalesce(

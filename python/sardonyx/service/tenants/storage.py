@@ -1,0 +1,158 @@
+"""`StorageQuota`: charges notifications, results and dead letters to their tenants before they are written."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from functools import cache
+from typing import Any
+
+from sardonyx.errors import QuotaError
+from sardonyx.model import DeadLetter
+from sardonyx.service.tenants.quotas import Quotas, Throttle, exceeded
+from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.store.contents import Copies, copies_of, share_results, store_once
+from sardonyx.store.documents import LONGEST_MESSAGE
+from sardonyx.store.notifications import Row
+from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.sizes import size_of
+from sardonyx.store.tenants import Holdings
+
+__all__ = ["StorageQuota", "no_room", "row_bytes"]
+
+_QUOTA = "notification_bytes_per_day"
+_ROW_BYTES = 200
+_LETTER_BYTES = 1024
+
+_COPIES_BYTES = 2**20
+"""In the data folder, a tenant's equal results of one document are stored once if their copies would take more."""
+
+
+def row_bytes(row: Row) -> int:
+    """What a notification takes on disk without its result; three indexes have its subscription's id."""
+    return _ROW_BYTES + len(row[1]) + 3 * len(row[2])
+
+
+def no_room(size: int, quotas: Quotas) -> QuotaError:
+    """The error for a notification that is not stored."""
+    what = f"the subscription matches, but its notification of {size:,} bytes is not stored; retry it later"
+    return exceeded(_QUOTA, quotas.notification_bytes_per_day, what)
+
+
+class StorageQuota:
+    """The `Allowance` of one publish transaction, or of one round of delayed matching. For one thread.
+
+    `suspend` gets the open transaction, and the subscriptions that keep exceeding the quota, each with the reason.
+    """
+
+    def __init__(
+        self, tenants: Tenants, copies_bytes: int | None, suspend: Callable[[Any, dict[str, str]], None]
+    ) -> None:
+        self._tenants, self._copies_bytes, self._suspend = tenants, copies_bytes, suspend
+        settings = tenants.settings
+        is_default = settings.store is None and settings.result_copies_bytes is None
+        self._own_copies_bytes = _COPIES_BYTES if is_default else copies_bytes
+        self.suspended: set[str] = set()
+        self._charged: Counter[Throttle] = Counter()
+        self._exempt: dict[str, Collection[str]] = {}
+
+    def admit(self, connection: Any, stream: str | None, rows: list[Row]) -> tuple[list[Row], list[DeadLetter]]:
+        """Those of a document's notifications that are to be written, and dead letters for the others."""
+        if self.suspended:
+            rows = [row for row in rows if row[2] not in self.suspended]
+        by_prefix: dict[str, list[int]] = {}
+        is_notice = bool(stream) and stream == prefix_in(stream) + NOTICES
+        for at, row in enumerate(rows):
+            # A notice may have to tell of this very quota.
+            is_free = row[2][0] != "@" or (is_notice and row[3] is None)
+            by_prefix.setdefault("" if is_free else prefix_in(row[2]), []).append(at)
+        free, admitted, letters = by_prefix.pop("", []), dict[int, Row](), list[DeadLetter]()
+        for prefix, places in by_prefix.items():
+            owner, own = self._tenants.owner_of(prefix), {at: rows[at] for at in places}
+            if owner.throttle is None:
+                free += places
+            elif self._is_small(own.values()) and self._take(owner.throttle, _total(own.values())):
+                admitted |= own
+            else:
+                exempt = self._exempt_of(connection, owner)
+                free += (at for at in places if rows[at][2] in exempt)
+                own = {at: row for at, row in own.items() if row[2] not in exempt}
+                admitted |= self._admit_some(connection, owner, own, letters)
+        shared = share_results(connection, [rows[at] for at in free], self._copies_bytes)
+        admitted.update(zip(free, shared, strict=True))
+        return [admitted[at] for at in sorted(admitted)], letters
+
+    def _is_small(self, rows: Collection[Row]) -> bool:
+        return not copies_of(rows, self._own_copies_bytes)
+
+    def _admit_some(
+        self, connection: Any, owner: Owner, rows: dict[int, Row], letters: list[DeadLetter]
+    ) -> dict[int, Row]:
+        """The smallest notifications first, so that a tenant's filters outlast its large transformations."""
+        assert owner.throttle is not None
+        assert owner.quotas is not None
+        shared, measure = copies_of(rows.values(), self._own_copies_bytes), cache(size_of)
+        paid: Copies = {}
+        admitted, refused = dict[int, Row](), list[DeadLetter]()
+        for at, row in sorted(rows.items(), key=lambda each: measure(each[1][3])):
+            key = (row[0], row[3])
+            size = row_bytes(row) + (0 if key in paid else measure(row[3]))
+            if not self._take(owner.throttle, size):
+                message = no_room(size, owner.quotas).message
+                refused.append(DeadLetter("quota", message, document_id=row[1], subscription_id=row[2]))
+            elif key in shared:
+                paid.setdefault(key, []).append((row[2], row[4]))
+                admitted[at] = (*row[:3], None, row[4])
+            else:
+                admitted[at] = row
+        store_once(connection, paid, owner.scope.prefix)
+        self._strike(connection, owner, refused)
+        letters += refused
+        return admitted
+
+    def admit_letters(self, connection: Any, letters: Sequence[DeadLetter]) -> list[DeadLetter]:
+        """Charge the dead letters of matching. Those beyond the quota are written too, and lead to a suspension."""
+        admitted = []
+        for letter in letters:
+            if letter.subscription_id not in self.suspended:
+                admitted.append(letter)
+                owner = self._tenants.owner_of(letter.subscription_id)
+                size = _LETTER_BYTES + min(len(letter.message), LONGEST_MESSAGE)
+                is_over = owner.throttle is not None and not self._take(owner.throttle, size)
+                if is_over and letter.subscription_id not in self._exempt_of(connection, owner):
+                    self._strike(connection, owner, [letter])
+        return admitted
+
+    def refund(self) -> None:
+        """Take back all charges, since the transaction has failed."""
+        for throttle, size in self._charged.items():
+            throttle.try_store(-size)
+        self._charged.clear()
+
+    def _take(self, throttle: Throttle, size: int) -> bool:
+        if has_room := throttle.try_store(size):
+            self._charged[throttle] += size
+        return has_room
+
+    def _exempt_of(self, connection: Any, owner: Owner) -> Collection[str]:
+        """Subscriptions that were stored before there was this quota keep working, until the tenant gets its own."""
+        assert owner.scope.tenant is not None
+        prefix = owner.scope.prefix
+        if prefix not in self._exempt:
+            is_own = _QUOTA in owner.scope.tenant.quotas
+            self._exempt[prefix] = () if is_own else Holdings(connection).unmeasured(prefix)
+        return self._exempt[prefix]
+
+    def _strike(self, connection: Any, owner: Owner, letters: Sequence[DeadLetter]) -> None:
+        assert owner.quotas is not None
+        limit, due = owner.quotas.notification_bytes_per_day, dict[str, str]()
+        for letter in letters:
+            due |= self._tenants.strikes.add([str(letter.subscription_id)], letter.document_id, _QUOTA, limit)
+        if due:
+            self.suspended.update(due)
+            self._suspend(connection, due)
+
+
+def _total(rows: Collection[Row]) -> int:
+    results = Counter(row[3] for row in rows if row[3])
+    return sum(map(row_bytes, rows)) + sum(size_of(result) * count for result, count in results.items())
