@@ -13,7 +13,7 @@ from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service.areas.selection import Areas, select
 from sardonyx.service.tenants import management
-from sardonyx.store import Delivery
+from sardonyx.store import Delivery, Store
 from sardonyx.store.scope import Tenant
 
 CAP = Profile.load("cap")
@@ -183,3 +183,14 @@ def test_a_join_with_an_area_is_warned_that_any_block_counts(opened):
             assert "any part of the last document" in warning
 
     asyncio.run(run())
+
+
+def test_a_store_that_publishes_by_itself_warns_that_it_ignores_areas(caplog):
+    with Store() as store:
+        store.register_many([("plain", "/*")])
+        store.publish(["<a/>"], store.broker())
+        assert not caplog.messages
+        store.register_many([("near", "/*")], delivery=Delivery(area=district(1)))
+        for _ in range(2):
+            store.publish(["<a/>"], store.broker())
+    assert ["only the service applies areas" in each and "'near'" in each for each in caplog.messages] == [True]

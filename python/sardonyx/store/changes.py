@@ -92,6 +92,14 @@ def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | 
     return dict.fromkeys(removed) | {row.subscription_id: row.area for row in connection.execute(rows)}
 
 
+def first_with_area(connection: sa.Connection, since: int) -> str | None:
+    """The id of some subscription with an area that was registered after a version."""
+    known = tables.subscription.c
+    return connection.scalar(
+        sa.select(known.subscription_id).where(known.version > since, known.area.is_not(None)).limit(1)
+    )
+
+
 def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:
     """The result of a query, `ROWS` at a time."""
     with connection.execute(query, execution_options={"yield_per": ROWS}) as rows:

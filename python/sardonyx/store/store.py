@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -22,7 +23,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.reports import PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import tables
-from sardonyx.store.changes import Changes, load, read_changes
+from sardonyx.store.changes import Changes, first_with_area, load, read_changes
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import Database, may_drain, version_of
@@ -181,7 +182,8 @@ class Store(Database):
         A duplicate, by stream and id, changes nothing and counts in `repetitions`; if its payload differs, that is a
         dead letter of kind `document_differs`. One whose id or stream the store cannot hold is a dead letter of kind
         `invalid_field`. `publisher` should know the subscriptions as they are now: a `Matcher` does, and
-        `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself.
+        `SavedIndex.broker` after `refresh`. Those with look-ups are matched by the store itself. Areas need the
+        service; a warning is logged if a subscription has one.
 
         Join state is in the broker, not in the store, and is not rolled back if writing fails. A new
         broker gets it from `Broker.restore_state`; publishing the documents again does not bring it back.
@@ -197,6 +199,12 @@ class Store(Database):
                 and may_drain(connection, tables.waiting_document)
                 and is_overtaken(connection, self._caught_up)
             )
+            if version != self._caught_up and (name := first_with_area(connection, self._caught_up)):
+                logging.getLogger("sardonyx").warning(
+                    "only the service applies areas: `Store.publish` notifies subscriptions such as %r by their query "
+                    "alone",
+                    name,
+                )
         if is_behind:
             notify_overtaken(self, getattr(publisher, "settings", None))
         self._caught_up = version
