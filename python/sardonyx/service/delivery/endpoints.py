@@ -15,11 +15,13 @@ from sardonyx.service.account import Account, Host
 from sardonyx.service.channels import consent
 from sardonyx.service.delivery.destination import Destination
 from sardonyx.service.delivery.webhooks import Answer
+from sardonyx.service.tenants.admission import check_endpoint
 from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.store import Delivery, Store
 from sardonyx.store.delivery import endpoints, log
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import NOTICES, prefix_in
+from sardonyx.store.tenants import Holdings
 
 __all__ = ["ask_to_confirm", "pause", "put", "remove", "resume", "test"]
 
@@ -77,6 +79,8 @@ async def _put(account: Account, endpoint_id: str, destination: Destination, own
     if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
         raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
     values = await asyncio.to_thread(destination.columns, account.service, name, known)
+    if quotas is not None:
+        await asyncio.to_thread(check_endpoint, Holdings(account.store), quotas, name, values)
     values |= {"owner": owner, "changed_at": account.clock.now()}
     await asyncio.to_thread(_tell_owner, account.service, name, owner)  # first, as a quota may refuse it
     await account.service.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)

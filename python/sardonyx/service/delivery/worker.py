@@ -66,7 +66,7 @@ class Worker:
         self._tell = tell
         self._waiting: deque[Entry] = deque()
         self._ahead: set[int] = set()
-        """Numbers among these that the endpoint has already."""
+        """Numbers after the cursor that the endpoint has already."""
         self._given_up: tuple[int | None, str] | None = None
         """The document of the notification that was just given up: its others are refused for the same reason."""
         self._size = _MOST
@@ -76,12 +76,21 @@ class Worker:
         follower = self._log.follow(endpoint=self._progress.endpoint_id, after=max(self._progress.cursor, empty_up_to))
         try:
             while self._progress.paused_at is None:
+                await self._back_off(follower)
                 if self._progress.gap_up_to is not None:
                     await self._deliver_gap(follower, self._progress.gap_up_to)
                 elif not await self._deliver(follower):
                     return
         finally:
             follower.close()
+
+    async def _back_off(self, follower: Follower) -> None:
+        """Wait until the next attempt is due. Meanwhile the owner's other endpoints have this one's share of memory."""
+        due_at = self._progress.due_at
+        if due_at is not None and timedelta() < due_at - self._clock.now() < _IMPLAUSIBLE:
+            follower.rest(self._waiting[0].number if self._waiting else None)
+            self._waiting.clear()
+            await self._clock.sleep_until(due_at)
 
     async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
         """Say that older notifications were deleted before they could be delivered."""
@@ -106,6 +115,9 @@ class Worker:
             self._waiting.extend(await follower.take(_MOST))
             if not self._waiting:
                 return False
+        if self._waiting[0].number in self._ahead:
+            self._arrived(0)
+            return True
         offered = self._batch()
         message = await self._sender.compose(offered)
         batch = [entry for entry in offered if entry.number <= message.last]
@@ -134,9 +146,6 @@ class Worker:
         return batch
 
     async def _send(self, message: Message) -> Answer:
-        due_at = self._progress.due_at
-        if due_at is not None and due_at - self._clock.now() < _IMPLAUSIBLE:
-            await self._clock.sleep_until(due_at)
         answer = await self._post(message)
         self._progress.tried_up_to = None
         return answer
@@ -172,26 +181,16 @@ class Worker:
         further = self._progress.attempts - _REFUSALS + 1
         if further < 0:
             return False
-        if not self._others(refused):
-            self._waiting.extend(await follower.take(_MOST, waits=False))
-        others = self._others(refused)
-        if not others:
-            return False
+        after, document = (follower.position, None) if refused is None else (refused.number, _document(refused))
         # It may refuse the next ones too: each time a further one is tried.
-        entry = others[further % len(others)]
+        entry = await follower.another(after, document, self._ahead, further)
+        if entry is None:
+            return False
         message = await self._sender.compose([entry])
         answer = await self._post(message)
         if answer.is_taken:
             self._ahead.add(entry.number)
         return answer.is_taken
-
-    def _others(self, refused: Entry | None) -> list[Entry]:
-        """The first waiting notification of each other document."""
-        found: dict[tuple[int | None, str], Entry] = {}
-        for entry in self._waiting:
-            if entry.number not in self._ahead and (refused is None or _document(entry) != _document(refused)):
-                found.setdefault(_document(entry), entry)
-        return list(found.values())
 
     async def _failed(self, message: Message, answer: Answer) -> None:
         """Try again later; tell the owner after an hour, and pause after days, unless the channel is at fault."""
