@@ -15,15 +15,24 @@ from sardonyx.store.records import StoredNotification
 if TYPE_CHECKING:
     from sardonyx.service.account import Account
 
-__all__ = ["atom"]
+__all__ = ["END", "ENTRIES", "atom", "entries", "head"]
+
+END = b"</feed>\n"
+ENTRIES = 50
+"""The most entries of a feed."""
+_IN_URLS = "%/:?#[]@!$&'()*+,;="
 
 
 def atom(account: Account, subscription_id: str, notifications: Sequence[StoredNotification], base: str) -> bytes:
-    """An Atom feed (RFC 4287) of notifications, the newest first. `base` is the URL of the service.
+    """An Atom feed (RFC 4287) of notifications, the newest first. `base` is the URL of the service."""
+    return b"".join((head(account, subscription_id, notifications, base), *entries(account, notifications, base), END))
 
-    Titles, summaries and links are those of the documents, where their profile says; otherwise links lead to the
-    console. None holds a key: people pass links on.
-    """
+
+def head(
+    account: Account, subscription_id: str, notifications: Sequence[StoredNotification], base: str,
+    key: str | None = None, has_link: bool = True,
+) -> bytes:  # fmt: skip
+    """A feed up to its first entry. If it `has_link` to itself, that link has the feed's own `key`."""
     name = quote(subscription_id, safe="")
     updated = notifications[0].notified_at if notifications else datetime(2000, 1, 1, tzinfo=UTC)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
@@ -33,22 +42,42 @@ def atom(account: Account, subscription_id: str, notifications: Sequence[StoredN
         title=subscription_id,
         updated=updated.isoformat(),
     )
-    SubElement(feed, "link", rel="self", href=f"{base}/v1/feed.atom?subscription_id={name}")
+    if len(notifications) >= ENTRIES:
+        _add(feed, subtitle=f"Only the newest {ENTRIES} notifications; a reader that polls rarely may miss older ones.")
+    if has_link:
+        own = f"{base}/v1/feed.atom?subscription_id={name}" + (f"&key={quote(key, safe='')}" if key else "")
+        SubElement(feed, "link", rel="self", href=own)
     _add(SubElement(feed, "author"), name="Sardonyx")
+    for child in feed:
+        child.tail = "\n"
+    return b'<?xml version="1.0" encoding="utf-8"?>\n' + _written(feed).removesuffix(END)
+
+
+def entries(account: Account, notifications: Sequence[StoredNotification], base: str) -> list[bytes]:
+    """The entries of a feed.
+
+    Titles, summaries and links are those of the documents, where their profile says; otherwise links lead to the
+    console. None holds a key: people pass links on.
+    """
+    written = []
     for each in notifications:
         facts = facts_of(account, each)
-        title, link = facts.title or each.document_id, facts.link or ""
-        if not link.lower().startswith(("http://", "https://")):
+        title, link = facts.title or each.document_id, (facts.link or "").strip()
+        if link.lower().startswith(("http://", "https://")):
+            link = quote(link, safe=_IN_URLS)
+        else:
             link = f"{base}/" if each.document is None else f"{base}/documents/{each.document}"
-        entry = SubElement(feed, "entry")
+        entry = Element("entry")
         _add(entry, id=f"urn:sardonyx:{each.notification_id}", title=title, updated=each.notified_at.isoformat())
         SubElement(entry, "link", href=link)
         derived = (each.payload or b"").decode(errors="replace")
         _add(entry, summary=each.result or summary(facts) or derived or title)
-    for child in feed:
-        child.tail = "\n"
-    text = FORBIDDEN_CHARACTERS.sub(" ", tostring(feed, encoding="unicode"))
-    return f'<?xml version="1.0" encoding="utf-8"?>\n{text}\n'.encode()
+        written.append(_written(entry))
+    return written
+
+
+def _written(element: Element) -> bytes:
+    return FORBIDDEN_CHARACTERS.sub(" ", tostring(element, encoding="unicode")).encode() + b"\n"
 
 
 def _add(parent: Element, **texts: str) -> None:
