@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache, partial
+from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.model import Document
@@ -38,6 +39,7 @@ from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.registry import Tenants
+from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.store import match_waiting, notifications, suspension
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery.claim import Claim
@@ -115,7 +117,7 @@ class Service(Account):
         self.tenant_joins = TenantJoins(store, self.tenants)
         self.notices = Notices(store, self.tenants, self.clock, self._enqueue)
         self.keys = Keys(self.store, self.settings, self.clock)
-        self.log = Log(self.store)
+        self.log = Log(self.store, self.tenants.buffers_of)
         self.metrics = Metrics(self, self.settings.streams, lambda: self.broker, self.log.stalls)
         self.metrics.gauge("sardonyx_event_streams", "Open event streams.", lambda: self.open_streams)
         self.metrics.gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", self.free_bytes)
@@ -384,6 +386,10 @@ class Service(Account):
 
             return FairMatcher(broker, self.tenants, withhold, stored_id, counts)
 
+        def suspend(transaction: Any, due: dict[str, str]) -> None:
+            suspension.suspend(transaction, due, self.clock.now(), version)
+
+        quota = StorageQuota(self.tenants, self._copies_bytes, suspend) if self.tenants else None
         match(
             self.store,
             self.tenants.confined(recipients.select),
@@ -391,7 +397,10 @@ class Service(Account):
             result_copies_bytes=self._copies_bytes,
             before_commit=lambda transaction, last: recipients.forward(Lookup(transaction), last),
             matcher_of=matcher_of if self.tenants else None,
+            allowance=quota,
         )
+        if quota is not None and quota.suspended:
+            self.notices.has_suspensions = True
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

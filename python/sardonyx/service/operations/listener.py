@@ -51,14 +51,19 @@ class Listener(uvicorn.Server):
         return await super().on_tick(counter)
 
     def _close_idle(self) -> None:
-        """Close connections whose next request does not come; uvicorn waits for its first line for ever."""
+        """Close connections whose next request does not come, or whose last response is not read any further.
+
+        Uvicorn would wait for either for ever.
+        """
         now = time.monotonic()
         idle: dict[Any, tuple[Any, float]] = {}
         for connection in list(self.server_state.connections):
             cycle = getattr(connection, "cycle", None)
-            if cycle is None or cycle.response_complete:
-                last, since = self._idle.get(connection, (cycle, now))
-                idle[connection] = (cycle, since if last is cycle else now)
+            if cycle is None or cycle.response_complete or connection.transport.is_closing():
+                # A slow client that still reads is not idle.
+                state = (cycle, connection.transport.get_write_buffer_size())
+                last, since = self._idle.get(connection, (state, now))
+                idle[connection] = (state, since if last == state else now)
                 if now - idle[connection][1] > _HEADER_SECONDS:
-                    connection.transport.close()
+                    connection.transport.abort()  # `close` would wait until the buffer is sent
         self._idle = idle
