@@ -29,7 +29,6 @@ from sardonyx.store.sizes import PART_BYTES
 
 __all__ = ["router"]
 
-_FEED_ENTRIES = 50
 _QUIET_SECONDS = 15.0
 """So often an open stream says that it is there."""
 
@@ -143,16 +142,31 @@ def router(service: Service) -> APIRouter:
         """The newest 50 notifications of a subscription, for any feed reader."""
         if await run_in_threadpool(account.subscription, subscription_id) is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
-        found = await run_in_threadpool(account.notifications, subscription_id=subscription_id, limit=50, newest=True)
+        newest = partial(account.notification_page, subscription_id=subscription_id, newest=True)
+        found = (await run_in_threadpool(newest, limit=feed.ENTRIES, longest=0)).notifications
         tag = f'"{found[0].number if found else 0}"'
         # Weak comparison (RFC 9110, section 13.1.2): proxies that compress add "W/".
         if {tag, "*"} & {each.strip().removeprefix("W/") for each in ",".join(if_none_match or ()).split(",")}:
             return Response(status_code=304, headers={"ETag": tag})
-        async with turn(request, account.document_size, *(each.document for each in found)):
-            body = await run_in_threadpool(
-                feed.atom, account, subscription_id, found, str(request.base_url).rstrip("/")
-            )
-        return Response(body, media_type="application/atom+xml", headers={"ETag": tag})
+        base = str(request.base_url).rstrip("/")
+        # Only a feed's own key may stand in it: people pass feeds on.
+        own_key = key if request.state.key.subscription_id is not None else None
+        head = await run_in_threadpool(feed.head, account, subscription_id, found, base, own_key, key == own_key)
+        after_first = found[0].number + 1 if found else 0
+
+        async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:
+            return await run_in_threadpool(newest, before=last or after_first, limit=limit, most_bytes=most_bytes)
+
+        async def parts() -> AsyncGenerator[Part, None]:
+            texts = [head]
+            async with aclosing(in_parts(account.buffer, read_part, feed.ENTRIES)) as pages:
+                async for page in pages:
+                    async with turn(request, account.document_size, *(each.document for each in page.notifications)):
+                        texts += await run_in_threadpool(feed.entries, account, page.notifications, base)
+                    yield (texts, False) if page.next_bytes else ([*texts, feed.END], True)
+                    texts = []
+
+        return await respond(parts(), "application/atom+xml", {"ETag": tag})
 
     return routes
 
