@@ -3,7 +3,6 @@
 import asyncio
 import json
 import sqlite3
-import tarfile
 from contextlib import closing
 from pathlib import Path
 
@@ -11,17 +10,12 @@ import pytest
 
 from sardonyx.service import Service
 from sardonyx.service.operations.backup import restore
+from tests.releases.archives import extract
 from tests.releases.writers import tenants
 from tests.releases.writers.service import resume, settings_of
 
 FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "service"
 TENANTS = Path(__file__).with_name("fixtures") / "9a070ee" / "tenants"
-
-
-def extract(archive_file, folder):
-    with tarfile.open(archive_file) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # absent before Python 3.11.4
-        archive.extractall(folder)
 
 
 def assert_continued(found, expected, is_restored, varying=("match_count",)):

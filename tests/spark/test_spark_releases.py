@@ -11,22 +11,32 @@ import pytest
 
 pytest.importorskip("pyspark")
 from spark_support import contents
-from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, put
+from tests.releases.archives import extract
+from tests.releases.writers.spark import DOCUMENTS, ROOT, START_S, SUBSCRIPTIONS, files_with_paths, put
 
 from sardonyx import Document
 from sardonyx.broker import open_broker
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.portability import SPARK
 
 FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures"
 LATER = [f"<{name}><sku>{sku}</sku></{name}>" for name in ("ship", "bill") for sku in "BCD"]
 COLUMNS = ("document_id", "subscription_id", "notification_id", "result")
 
 
-@pytest.fixture(params=["3cc8c1a", "f61aa92"])
+BUCKETS = pytest.param(
+    "9a070ee/buckets", marks=pytest.mark.skipif(SPARK < (4, 1), reason="an older Spark cannot read the state store")
+)
+
+
+@pytest.fixture(params=["3cc8c1a/spark", "f61aa92/spark", "9a070ee/driver", BUCKETS])
 def folder(request, tmp_path):
-    shutil.copytree(FIXTURES / request.param / "spark", tmp_path, dirs_exist_ok=True)
-    for file in tmp_path.glob("checkpoint/sources/0/*"):
+    if (archive := FIXTURES / request.param / "run.tar.xz").exists():
+        extract(archive, tmp_path)
+    else:
+        shutil.copytree(FIXTURES / request.param, tmp_path, dirs_exist_ok=True)
+    for file in files_with_paths(tmp_path):
         file.write_text(file.read_text().replace(ROOT, str(tmp_path)))
     (tmp_path / "subscriptions.jsonl").write_text(SUBSCRIPTIONS)
     for number, text in list(enumerate(DOCUMENTS + LATER))[6:]:  # the files of committed batches are gone

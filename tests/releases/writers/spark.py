@@ -1,12 +1,14 @@
-"""Writes the Spark fixture of a release. Run it with that release's Python: `python -P spark.py FOLDER`.
+"""Writes the Spark fixture of a release. Run it with that release's Python: `python -P spark.py FOLDER [JOINS_ON]`.
 
 A stream of four batches, two files each. Order B is open in a join snapshot, order C only in the log of batch 2, and
 order D in batch 3, whose results are written but which is not committed. `once` holds JSON results of the same files.
+With JOINS_ON, all goes into `run.tar.xz`, and the open orders are in the driver's log or in the executors' buckets.
 """
 
 import os
 import shutil
 import sys
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -40,13 +42,22 @@ def put(folder: Path, number: int, text: str) -> None:
     os.utime(file, (START_S + number,) * 2)
 
 
-def run() -> None:
+def files_with_paths(folder: Path) -> list[Path]:
+    """The files of Spark's own in a checkpoint that name the working directory."""
+    return [*folder.glob("checkpoint/sources/0/[0-9]*"), *folder.glob("checkpoint/state/0/_metadata/v2/[0-9]*")]
+
+
+def run(joins_on: str | None) -> None:
     from sardonyx import spark
-    from sardonyx.spark import join_state
 
     common = {"subscriptions": "subscriptions.jsonl", "cores": 1}
     if hasattr(spark, "PipelineSettings"):
-        join_state.SNAPSHOT_BATCHES = 2
+        if joins_on is None:
+            from sardonyx.spark import join_state
+
+            join_state.SNAPSHOT_BATCHES = 2
+        else:
+            common |= {"joins_on": joins_on, "spark": {"spark.sql.shuffle.partitions": "2"}}
         common["source"] = {"path": "in", "options": {"maxFilesPerTrigger": "2"}}
         stream = spark.PipelineSettings(**common, sink="out", checkpoint="checkpoint")
         once = spark.PipelineSettings(**common, sink={"path": "once", "format": "json"})
@@ -58,19 +69,26 @@ def run() -> None:
     spark.run_pipeline(once)
 
 
-def main(target: Path) -> None:
+def main(target: Path, joins_on: str | None = None) -> None:
     with tempfile.TemporaryDirectory() as scratch:
         os.chdir(scratch)
         Path("subscriptions.jsonl").write_text(SUBSCRIPTIONS)
         for number, text in enumerate(DOCUMENTS):
             put(Path("in"), number, text)
-        run()
+        run(joins_on)
         Path("checkpoint/commits/3").unlink()  # Spark writes it last
-        for file in [*Path().glob("checkpoint/sources/0/[0-9]*"), *Path().glob("checkpoint/*/users/*.json")]:
+        for file in [*files_with_paths(Path()), *Path().glob("checkpoint/*/users/*.json")]:
             file.write_text(file.read_text().replace(scratch, ROOT))
         for name in ("checkpoint", "out", "once"):
-            shutil.copytree(name, target / name, ignore=shutil.ignore_patterns("*.crc"))
+            # Hadoop's checksums begin with a dot; the others belong to the state store.
+            shutil.copytree(name, Path("kept", name), ignore=shutil.ignore_patterns(".*.crc"))
+        if joins_on is None:
+            shutil.copytree("kept", target, dirs_exist_ok=True)
+        else:
+            target.mkdir(parents=True)
+            with tarfile.open(target / "run.tar.xz", "w:xz") as archive:
+                archive.add("kept", ".")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).absolute())
+    main(Path(sys.argv[1]).absolute(), *sys.argv[2:])
