@@ -21,7 +21,9 @@ def test_same_answers(matcher: str, tmp_path: Path) -> None:
         payloads = [documents.generate(pick, 15).payload for _ in range(12)]
         broker = Broker(matcher=matcher)  # type: ignore[arg-type]
         rows = [{"id": key, "query": text, "namespaces": NAMESPACES} for key, text in queries.items()]
-        assert not broker.register_many([*rows, {"id": "bad", "query": "//a["}]).refused[1:]
+        refused = broker.register_many([*rows, {"id": "bad", "query": "//a["}]).refused
+        assert [(each.subscription_id, each.kind) for each in refused] == [("bad", "query_syntax")]
+        assert set(broker) == set(queries)
         index = engine.index(list(queries.values()), NAMESPACES)
         expected = [sorted(f"q{key}" for key in index.match(payload)) for payload in payloads]
         assert [broker.match(payload) for payload in payloads] == expected

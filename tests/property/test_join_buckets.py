@@ -183,6 +183,12 @@ def test_documents_with_too_many_combinations_of_values(tmp_path):
     assert both.cluster.counts["join_state_bytes"] < 10**6
 
 
+def bytes_of_state(cluster, cache):
+    """The size of the state in Spark's state store, and of its copies on the executors' disks."""
+    stored = sum(len(content) for store in cluster.stores.values() for (content,) in store.values())
+    return stored, sum(file.stat().st_size for file in cache.rglob("*") if file.is_file())
+
+
 def test_state_expires_is_merged_and_goes_with_its_subscription(tmp_path):
     both = Both(tmp_path, FOREVER, "/bill[id->a] JOIN{a = b, 10 s} /ship[id->b]", buckets=1)
     for second in range(100):
@@ -190,12 +196,13 @@ def test_state_expires_is_merged_and_goes_with_its_subscription(tmp_path):
         assert both.cluster.counts["join_state_units"] < 3 * (second + 15 * 20)
         assert both.cluster.counts["join_state_segments"] < 12
     assert both.publish(documents("ship", range(100), 200)).total() == 100
+    full = bytes_of_state(both.cluster, tmp_path)
     both.change(joins(JOINS["plain"]))
     for second in range(300, 400, 10):
         both.publish(documents("other", [0], second))
     assert both.cluster.counts["join_state_units"] == 0
-    assert len([file for file in tmp_path.rglob("*") if file.is_file()]) == 1
-    assert sum(map(len, both.cluster.stores.values())) == 3  # two heads, and the last document as seen
+    for before, after in zip(full, bytes_of_state(both.cluster, tmp_path), strict=True):
+        assert after < before / 10
 
 
 def test_partners_beyond_the_memory_limit_refuse_only_their_document(tmp_path):

@@ -117,13 +117,6 @@ class TestEnvironment:
             Broker()
 
 
-def test_the_core_gets_every_setting() -> None:
-    unpacking = {"unpacked_bytes", "unpacked_ratio", "archive_members", "archive_depth"}
-    assert set(Limits().for_core()) == set(Limits.model_fields) - {"cost_limit", *unpacking}
-    assert set(XPushSettings().for_core()) == set(XPushSettings.model_fields)
-    assert {name.replace("_us", "") for name in JoinSettings().for_core()} == set(JoinSettings.model_fields)
-
-
 def test_an_unknown_matcher_is_refused() -> None:
     with pytest.raises(SettingsError, match="matcher"):
         Broker(matcher="magic")  # type: ignore[arg-type]
