@@ -33,6 +33,7 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
+from sardonyx.joins.restarts import RESTARTED, join_rows, restart_warnings, restarted
 from sardonyx.joins.session import JoinSession, dated, sharing
 from sardonyx.model import (
     FILTER_LANGUAGES,
@@ -252,10 +253,14 @@ class Broker(OldBroker):
         else:
             raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
         # Not as a table of one row: that would take longer than all the rest.
-        refused = self._index.register_one(**tabular.row_of(tabular.check(subscription)))
+        row = tabular.row_of(tabular.check(subscription))
+        restarts = self._has_joined and restarted(self._index, [row])
+        refused = self._index.register_one(**row)
         if refused is not None:
             details = {**refused, "subscription_id": subscription.subscription_id}
             raise typography.add_hint(from_core(refused["kind"], details), subscription.query)
+        if restarts:
+            warn(caution(subscription.subscription_id, RESTARTED), stacklevel=2)
         if cause := typography.warning(subscription.query, subscription.language):
             warn(tabular.may_miss(subscription.subscription_id, cause), stacklevel=2)
         ids = pa.array([subscription.subscription_id])
@@ -301,7 +306,9 @@ class Broker(OldBroker):
             letters = list(batch.refused)
             refused = []
             if batch.table.num_rows:
+                restarts = restarted(self._index, join_rows(batch.table)) if self._has_joined else []
                 refused = self._index.register(batch.table)
+                warnings += restart_warnings(set(restarts).difference(name for _row, name, _fields in refused))
             if accepted := batch.table.num_rows - len(refused):
                 ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
                 parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from sardonyx import Broker, BrokerSettings, Document
+from sardonyx import Broker, BrokerSettings, Document, Subscription
 from sardonyx.cli import codes, main
 from sardonyx.model import parse_time
 from sardonyx.profiles import Profile
@@ -174,3 +174,14 @@ def test_a_profile_reads_zone_names_and_logs_what_it_cannot_read(caplog: pytest.
         assert time_of("03/09/2025") is time_of("04/09/2025") is None
     (message,) = caplog.messages
     assert "'03/09/2025' is ambiguous" in message
+
+
+def test_registering_a_join_again_warns_that_it_forgets() -> None:
+    broker, join = Broker(), Subscription("soon", JOIN, "xscl")
+    assert broker.register_many([join]).warnings == broker.register_many([join]).warnings == ()
+    broker.publish("<on k='1'/>")
+    with pytest.warns(UserWarning, match="starts with an empty state"):
+        broker.register(join)
+    assert len(broker.publish("<off k='1'/>")) == 0
+    (warning,) = broker.register_many([join, Subscription("new", JOIN, "xscl")]).warnings
+    assert ("'soon'" in warning, "more)" in warning) == (True, False)

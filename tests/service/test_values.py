@@ -1,0 +1,37 @@
+"""The service shows the values that a draft cannot read, and reads event times in all their forms."""
+
+import json
+
+from fastapi.testclient import TestClient
+
+
+def test_a_backtest_counts_unreadable_values_in_the_api_and_the_console(client: TestClient) -> None:
+    prices = ["2e3", "5", "2e3", "&lt;b&gt;"]
+    numbers = [client.post("/v1/streams/s/documents", content=f"<a n='{n}'><p>{p}</p></a>").json()["number"]
+               for n, p in enumerate(prices)]  # fmt: skip
+    found = client.post("/v1/backtest", json={"draft": {"query": "/a[p > 1]"}}).json()
+    example = {"value": "2e3", "path": "/a/p", "document": numbers[2], "advice": "the language `xpath3` reads it"}
+    assert found["matched"] == 1
+    assert found["unreadable"] == [
+        {"name": "p", "problem": "is not a number in XPath 1.0", "values": 2, "documents": 2, "examples": [example]}
+    ]
+    registered = client.put("/v1/subscriptions/dear", json={"query": "/a[p > 10]"})
+    for response in (registered, client.get("/subscriptions/dear"), client.get("/try", params={"query": "/a[p > 1]", "stream": "s"})):
+        assert "2 unreadable values of p in 2 documents" in response.text
+    page = client.get("/try", params={"query": "/a[p > 1]", "language": "xpath3", "stream": "s"}).text
+    assert "1 unreadable value of p in 1 document: &#34;&lt;b&gt;&#34;" in page
+    draft = {"query": "for $a in /a where $a/p > 1 return $a", "language": "xquery"}
+    found = client.post("/v1/backtest", json={"draft": draft}).json()
+    assert (found["matched"], found["undecided"], '"<b>"' in found["undecided_reason"]) == (3, 1, True)
+
+
+def test_publishers_may_write_times_in_any_form(client: TestClient) -> None:
+    for name, at in {"a": "20250309", "b": "1741478400000", "c": "Sun, 09 Mar 2025 01:00:00 CET"}.items():
+        assert client.put(f"/v1/streams/s/documents/{name}", params={"timestamp": at}, content="<a/>").is_success
+    line = json.dumps({"payload": "<a/>", "timestamp": "20250309010000+0100"})
+    assert client.post(
+        "/v1/streams/s/documents", content=line, headers={"content-type": "application/jsonl"}
+    ).is_success
+    assert [each["timestamp"] for each in client.get("/v1/documents").json()] == ["2025-03-09T00:00:00Z"] * 4
+    refused = client.put("/v1/streams/s/documents/d", params={"timestamp": "03/09/2025"}, content="<a/>")
+    assert (refused.status_code, "write the year first" in refused.text) == (422, True)
