@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query, Request, Response
@@ -13,8 +12,8 @@ from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.account import Account
 from sardonyx.service.api.models import DocumentState, LetterState, Number, PublishedState, StoryState, Time
+from sardonyx.service.api.pages import story_response
 from sardonyx.service.api.uploads import Upload
-from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.formats.identity import causal_order
 from sardonyx.service.problems import Problem, documented, of_letter
 from sardonyx.service.service import Service
@@ -163,18 +162,9 @@ def router(service: Service) -> APIRouter:
         response_model=StoryState,
         responses=documented(404),
     )
-    def story(account: Caller, number: Number) -> Any:
+    async def story(account: Caller, number: Number) -> Any:
         """What happened to a document, from its arrival to its delivery."""
-        found = account.story(number)
-        if found is None:
-            raise Problem(404, "unknown_document", f"there is no document number {number}")
-        return {
-            "document": replace(found.document, payload=None),
-            "notifications": [as_fields(each) for each in found.notifications],
-            "attempts": found.attempts,
-            "delivered_up_to": found.delivered_up_to,
-            "dead_letters": found.dead_letters,
-        }
+        return await story_response(account, number)
 
     @routes.get("/dead-letters", response_model=list[LetterState], responses=documented())
     def dead_letters(
