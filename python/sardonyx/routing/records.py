@@ -10,7 +10,7 @@ from functools import lru_cache
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
-from sardonyx.model import DeadLetter, Document, Notification, in_utc
+from sardonyx.model import DeadLetter, Document, Notification, parse_time
 
 __all__ = [
     "SERVICE",
@@ -124,10 +124,13 @@ def arrivals(
         times = []
         for header in ("timestamp", "arrival-time"):
             text = said.get(header)
-            moment = None if text is None else _moment(text)
-            if moment is None and text is not None:
-                reason = f"its header {header} is {text!r}; it must be ISO 8601, of the years 1 to 9999 in UTC"
-                refused.append(dead_letter(name, "timestamp", reason))
+            try:
+                moment = None if text is None else _moment(text)
+            except ValueError as error:
+                moment = None
+                refused.append(
+                    dead_letter(name, "timestamp", f"its header {header} is {text!r}, which {error.__cause__}")
+                )
             times.append(moment or _since_1970(sent_us))
         arrival = Arrival(Document(name, value, stream, times[0], arrival=times[1]), root, source, parts)
         if origin is not None:
@@ -148,11 +151,8 @@ def _refusal(source: str, stream: str | None, sources: Mapping[str, Mapping[str,
 
 
 @lru_cache(maxsize=16)
-def _moment(text: str) -> datetime | None:
-    try:
-        return in_utc(datetime.fromisoformat(text))
-    except (ValueError, OverflowError):
-        return None
+def _moment(text: str) -> datetime:
+    return parse_time(text, small_numbers=False)
 
 
 @lru_cache(maxsize=16)  # under load, many records share a millisecond
