@@ -16,6 +16,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import (
     DocumentError,
     InvalidFieldError,
+    QuotaError,
     SardonyxError,
     SettingsError,
     UnknownSubscriptionError,
@@ -43,6 +44,7 @@ from sardonyx.service.tenants.buffers import Buffer
 from sardonyx.service.tenants.joins import TenantJoins
 from sardonyx.service.tenants.quotas import exceeded
 from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.service.tenants.sizes import too_long_to_explain
 from sardonyx.store import Delivery as Wishes
 from sardonyx.store import Store
 from sardonyx.store.keys import Key
@@ -268,6 +270,10 @@ class Account(Queries):
         service.tenants.strikes.forgive(self.scope.stored(name))
         service.refresh()
         warnings = [*report.warnings]
+        if known is not None and known.suspended_at is not None:
+            since = f"{known.suspended_at:%Y-%m-%d %H:%M} UTC"
+            state = ", and the join starts empty" if subscription.language == "xscl" else ""
+            warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
         if self.scope.tenant is None:  # these tell of all subscriptions in the index
             warnings = [*dict.fromkeys((*warnings, *service.population.cautions(name)))]
         warnings += service.population.update_database()
@@ -366,7 +372,7 @@ class Account(Queries):
         """Why a document does or does not satisfy a subscription; nothing changes.
 
         `subscription` is the id of a registered one, whose area counts too, or a draft, for which `area` is GeoJSON.
-        `document` is the number of a stored one or any. Raises `SubscriptionError` and `DocumentError`.
+        `document` is the number of a stored one or any. Raises `SubscriptionError`, `DocumentError` and `QuotaError`.
         """
         number, by_log = document if isinstance(document, int) else UNSTORED, False
         if isinstance(document, int):
@@ -385,11 +391,17 @@ class Account(Queries):
             subscription, area = known.subscription, known.area
             by_log = known.delay_seconds is None  # the log lacks what still waits
         subscription = self.complete(subscription)
+        if (refusal := self.explanation_refusal(subscription)) is not None:
+            raise refusal
         with self.metered():
             said = backtesting.alone(self, subscription, self.owner.budget(len(document.payload or b""))).explain(
                 document
             )
             return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+
+    def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:
+        """Why a tenant may not have a subscription explained, if it may not."""
+        return None if self.quotas is None else too_long_to_explain(subscription.query, self.quotas)
 
     def recipient(self, draft: Subscription, area: str | None, by_log: bool = False) -> DraftRecipient:
         """Applies areas and references to one subscription, as publishing does. Raises `SubscriptionError`."""

@@ -12,10 +12,18 @@ __all__ = ["release_memory", "tune_garbage_collector"]
 
 _GC_THRESHOLDS = (5000, 1, 5)
 """Fewer young collections, which scan batches that are about to end; full ones stay about as frequent."""
+_MALLOC_OPTIONS = ((-8, 2), (-3, 2**20), (-1, 8 * 2**20))
+"""`M_ARENA_MAX`, `M_MMAP_THRESHOLD` and `M_TRIM_THRESHOLD` with their values."""
 
 
 def tune_garbage_collector() -> None:
-    """After start-up, exempt all existing objects from collections. Only for a process that Sardonyx owns."""
+    """After start-up, exempt all existing objects from collections. Only for a process that Sardonyx owns.
+
+    It also keeps glibc from retaining freed buffers: by default each thread's arena may keep 64 MiB of them.
+    """
+    if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):
+        for option, value in _MALLOC_OPTIONS:
+            mallopt(option, value)
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)

@@ -15,6 +15,7 @@ from sardonyx.errors import QuotaError
 from sardonyx.service.clock import Clock
 from sardonyx.service.tenants.buffers import Buffers
 from sardonyx.settings import BrokerSettings, Settings
+from sardonyx.system.memory import release_memory
 
 __all__ = ["Quotas", "Throttle", "ThrottledError", "exceeded", "within"]
 
@@ -23,6 +24,8 @@ _BURST_SECONDS = 10
 _CONCURRENT_REQUESTS = 4
 """A tenant's further requests wait, so that it cannot occupy the thread pool."""
 _WAITING_REQUESTS = 500
+_LONG_SECONDS = 0.1
+"""After work that took more CPU time, freed memory is returned to the system."""
 _CONCURRENT_READS = 2
 """Of the log, for a tenant's responses, and again for its endpoints."""
 _thread = threading.local()
@@ -141,6 +144,7 @@ class Throttle:
         self._turns = asyncio.Semaphore(_CONCURRENT_REQUESTS)
         self.open_streams = self.waiting_requests = 0
         self.buffers = Buffers.of(quotas.buffered_bytes, _CONCURRENT_READS)
+        self._working = threading.Lock()
         self.configure(quotas)
 
     def configure(self, quotas: Quotas) -> None:
@@ -186,17 +190,23 @@ class Throttle:
 
     @contextmanager
     def metered(self) -> Iterator[None]:
-        """Charge this thread's CPU time in the block. Raises `ThrottledError` while earlier work is unpaid."""
+        """Charge this thread's CPU time in the block. Raises `ThrottledError` while earlier work is unpaid.
+
+        A tenant's blocks run one at a time, so that their memory does not add up.
+        """
         if getattr(_thread, "is_metered", False):
             yield
             return
-        self._refuse(self._cpu.take(0), "cpu_seconds_per_minute", "your queries took too much CPU time")
-        started, _thread.is_metered = time.thread_time(), True
-        try:
-            yield
-        finally:
-            _thread.is_metered = False
-            self.charge(time.thread_time() - started)
+        with self._working:
+            self._refuse(self._cpu.take(0), "cpu_seconds_per_minute", "your queries took too much CPU time")
+            started, _thread.is_metered = time.thread_time(), True
+            try:
+                yield
+            finally:
+                _thread.is_metered = False
+                if time.thread_time() - started > _LONG_SECONDS:
+                    release_memory()
+                self.charge(time.thread_time() - started)
 
     def _refuse(self, seconds: float, name: str, what: str) -> None:
         if seconds:

@@ -17,10 +17,11 @@ from sardonyx.service.tenants.quotas import Quotas, exceeded
 from sardonyx.store.sizes import size_of
 from sardonyx.store.tenants import WEIGHTS
 
-__all__ = ["is_too_large", "subscription_bytes", "too_large", "too_much"]
+__all__ = ["is_too_large", "subscription_bytes", "too_large", "too_long_to_explain", "too_much"]
 
 _SHARES = 8
 """One subscription or draft may take this fraction of the quota: compiling takes several times its size for a while."""
+_EXPLAINED_SHARES, _ALWAYS_EXPLAINED = 2048, 32 * 1024
 _FREE_URI_BYTES = 48
 """The weight of a query covers this much of a namespace URI for each of its names."""
 _URI_WEIGHT = 4
@@ -64,6 +65,15 @@ def is_too_large(size: int, quotas: Quotas) -> bool:
 def too_large(size: int, quotas: Quotas) -> QuotaError:
     """The error for a single subscription or draft."""
     what = f"the subscription counts {size:,} bytes, and one may take 1/{_SHARES} of the quota; shorten or split it"
+    return exceeded("subscription_bytes", quotas.subscription_bytes, what)
+
+
+def too_long_to_explain(query: str, quotas: Quotas) -> QuotaError | None:
+    """The error for a query whose explanation may be too large: each part repeats its text, and shows nodes."""
+    most = max(quotas.subscription_bytes // _EXPLAINED_SHARES, _ALWAYS_EXPLAINED)
+    if size_of(query) <= most:
+        return None
+    what = f"a query of more than {most:,} bytes is not explained; explain a part of it"
     return exceeded("subscription_bytes", quotas.subscription_bytes, what)
 
 
