@@ -65,7 +65,6 @@ FIGURES = {"XP31": (11_861, 8_079), "XQ31": (13_891, 8_527)}
 
 # The cases within the subsets that fail.
 KNOWN = {
-    "RangeExpr-(409|411)[a-e]?": "integers have 64 bits",
     "cbcl-matches-038": "a pattern is too large",
     "cbcl-codepoints-to-string-021": "the cost limit has no error code",
     "cbcl-codepoints-to-string-027": "XQuery reads the carriage return in the expected value as a line feed",

@@ -160,9 +160,8 @@ def test_shared_clock() -> None:
         assert broker.transform(document) == {"due": expected}
 
 
-def test_a_double_that_no_integer_holds() -> None:
-    """Saxon has integers of any size, so this is not in the corpus."""
-    assert engine.evaluate("xs:integer(99e100)", b"<r/>").error == "FOCA0003"
+def test_a_double_as_an_integer_keeps_its_exact_value() -> None:
+    assert engine.evaluate("xs:integer(99e100)", b"<r/>").text == str(int(99e100))
 
 
 OTHER_FEATURES = (

@@ -73,7 +73,7 @@ REFUSED = [
 @pytest.mark.parametrize(("kind", "query"), [(kind.strip("`"), query.strip("`")) for kind, query in REFUSED])
 def test_refusals(kind: str, query: str) -> None:
     with pytest.raises(SubscriptionError) as caught:
-        Broker().register("q", query, language="xquery")
+        Broker().register("q", query.replace("9…9", "9" * 1000), language="xquery")
     assert caught.value.kind == kind
 
 

@@ -52,6 +52,14 @@ impl Budget {
         self.allowance = self.allowance.saturating_mul(GROWTH).min(self.limit);
         self.allowance() > before
     }
+
+    /// Begins the next round for so many evaluations. Each may take at least an equal share of what is left, which saves
+    /// the last few evaluations from spending the budget on attempts that are cut short.
+    pub fn next_round_for(&mut self, waiting: usize) -> bool {
+        let has_grown = self.next_round();
+        self.allowance = self.allowance.max(self.left / waiting.max(1) as u64);
+        has_grown
+    }
 }
 
 #[cfg(test)]
@@ -73,7 +81,7 @@ mod tests {
                 }
                 *cost > allowance
             });
-            if open.is_empty() || !budget.next_round() {
+            if open.is_empty() || !budget.next_round_for(open.len()) {
                 return (answered, spent);
             }
         }
@@ -84,6 +92,10 @@ mod tests {
         assert_eq!(answered(1_000_000, &[500_000, 3, 2_000, 900_000, 7]).0, [3, 2_000, 7, 500_000]);
         assert_eq!(answered(1_000_000, &[2_000_000, 5]).0, [5]);
         assert_eq!(answered(0, &[1]).0, []);
+        // Rounds of 1,000, 10,000 and 100,000 would leave too little for the last attempt.
+        let mut one_large = vec![1; 1_000];
+        one_large.push(900_000);
+        assert_eq!(answered(1_000_000, &one_large).0.len(), one_large.len());
         let mut many = vec![1_000_000; 1_000];
         many.extend([900; 1_000]);
         let (cheap, spent) = answered(10_000_000, &many);

@@ -1,12 +1,14 @@
 //! Arithmetic on numbers, dates, times and durations (XPath 3.1 §3.5).
 
-use super::cast::{to_decimal, to_float};
+use super::big::BigNumber;
+use super::cast::{to_decimal, to_float, to_integer};
 use super::duration::{Duration, too_long};
 use super::failure::{Failure, Outcome};
 use super::number::round_double;
+use super::types::AtomicType;
 use super::value::Atomic;
-use rust_decimal::prelude::ToPrimitive;
-use rust_decimal::{Decimal, RoundingStrategy};
+use num_traits::ToPrimitive;
+use rust_decimal::Decimal;
 
 /// Fraction digits of a quotient of decimals, where the operands have no more.
 const QUOTIENT_DIGITS: u32 = 18;
@@ -61,7 +63,10 @@ pub fn arithmetic<'a>(op: ArithmeticOp, a: &Atomic<'_>, b: &Atomic<'_>) -> Outco
         _ if !a.is_numeric() || !b.is_numeric() => temporal(op, a, b),
         (Atomic::Double(_), _) | (_, Atomic::Double(_)) => doubles(op, a.to_double()?, b.to_double()?),
         (Atomic::Float(_), _) | (_, Atomic::Float(_)) => floats(op, to_float(a), to_float(b)),
-        _ => decimals(op, to_decimal(a)?, to_decimal(b)?),
+        _ => match a.as_decimal().zip(b.as_decimal()) {
+            Some((a, b)) => decimals(op, a, b),
+            None => big_numbers(op, a, b),
+        },
     }
 }
 
@@ -73,6 +78,8 @@ pub fn unary_plus<'a>(a: &Atomic<'_>) -> Outcome<Atomic<'a>> {
     Ok(match a {
         Atomic::Integer(value) => Atomic::Integer(*value),
         Atomic::Decimal(value) => Atomic::Decimal(*value),
+        Atomic::BigInteger(value) => Atomic::BigInteger(value.clone()),
+        Atomic::BigDecimal(value) => Atomic::BigDecimal(value.clone()),
         Atomic::Float(value) => Atomic::Float(*value),
         Atomic::Double(_) | Atomic::Untyped(_) => Atomic::Double(a.to_double()?),
         _ => return Err(no_number(a)),
@@ -82,10 +89,12 @@ pub fn unary_plus<'a>(a: &Atomic<'_>) -> Outcome<Atomic<'a>> {
 /// `-a`
 ///
 /// # Errors
-/// As [`unary_plus`], and `FOAR0002` for the least integer.
+/// As [`unary_plus`].
 pub fn negate<'a>(a: &Atomic<'_>) -> Outcome<Atomic<'a>> {
     Ok(match unary_plus(a)? {
-        Atomic::Integer(value) => Atomic::Integer(value.checked_neg().ok_or_else(overflow)?),
+        Atomic::Integer(value) if value != i64::MIN => Atomic::Integer(-value),
+        Atomic::Integer(_) | Atomic::BigInteger(_) => BigNumber::of(a).negated().into_integer()?,
+        Atomic::BigDecimal(_) => BigNumber::of(a).negated().into_decimal()?,
         Atomic::Decimal(value) => Atomic::Decimal(-value),
         Atomic::Float(value) => Atomic::Float(-value),
         other => Atomic::Double(-other.to_number()),
@@ -94,10 +103,6 @@ pub fn negate<'a>(a: &Atomic<'_>) -> Outcome<Atomic<'a>> {
 
 fn no_number(value: &Atomic<'_>) -> Failure {
     Failure::dynamic("XPTY0004", format!("arithmetic needs numbers, not {}", value.type_name()))
-}
-
-pub(super) fn overflow() -> Failure {
-    Failure::dynamic("FOAR0002", "the result is too large")
 }
 
 fn division_by_zero() -> Failure {
@@ -114,26 +119,60 @@ fn integers<'a>(op: ArithmeticOp, a: i64, b: i64) -> Outcome<Atomic<'a>> {
         ArithmeticOp::IntegerDivide => a.checked_div(b),
         ArithmeticOp::Modulo => Some(a.checked_rem(b).unwrap_or(0)),
     };
-    exact.map(Atomic::Integer).ok_or_else(overflow)
+    match exact {
+        Some(exact) => Ok(Atomic::Integer(exact)),
+        None => big_numbers(op, &Atomic::Integer(a), &Atomic::Integer(b)),
+    }
 }
 
 fn decimals<'a>(op: ArithmeticOp, a: Decimal, b: Decimal) -> Outcome<Atomic<'a>> {
-    let exact = match op {
-        ArithmeticOp::Add => a.checked_add(b),
-        ArithmeticOp::Subtract => a.checked_sub(b),
-        ArithmeticOp::Multiply => a.checked_mul(b),
+    small_decimals(op, a, b).map_or_else(|| big_numbers(op, &Atomic::Decimal(a), &Atomic::Decimal(b)), Ok)
+}
+
+/// The result of [`big_numbers`] if 128 bits are enough for it. The operators of [`Decimal`] would round instead.
+fn small_decimals<'a>(op: ArithmeticOp, a: Decimal, b: Decimal) -> Option<Atomic<'a>> {
+    let decimal = |coefficient, scale| Decimal::try_from_i128_with_scale(coefficient, scale).ok();
+    if op == ArithmeticOp::Multiply {
+        return decimal(a.mantissa().checked_mul(b.mantissa())?, a.scale() + b.scale()).map(Atomic::Decimal);
+    }
+    let scale = a.scale().max(b.scale());
+    let widened = |value: Decimal| value.mantissa().checked_mul(10_i128.pow(scale - value.scale()));
+    let (a, b) = (widened(a)?, widened(b)?);
+    Some(Atomic::Decimal(match op {
+        ArithmeticOp::Add => decimal(a.checked_add(b)?, scale)?,
+        ArithmeticOp::Subtract => decimal(a.checked_sub(b)?, scale)?,
+        ArithmeticOp::Modulo => decimal(a.checked_rem(b)?, scale)?,
+        ArithmeticOp::IntegerDivide => return a.checked_div(b)?.to_i64().map(Atomic::Integer),
+        _ => {
+            let digits = QUOTIENT_DIGITS.max(scale);
+            let dividend = a.checked_mul(10_i128.pow(digits))?;
+            let (quotient, rest) = (dividend.checked_div(b)?, dividend % b);
+            let carry = if rest.abs() > b.abs() - rest.abs() { rest.signum() * b.signum() } else { 0 };
+            decimal(quotient + carry, digits)?.normalize()
+        }
+    }))
+}
+
+/// An operation on integers and decimals of any length. Only quotients are rounded.
+#[cold]
+fn big_numbers<'a>(op: ArithmeticOp, a: &Atomic<'_>, b: &Atomic<'_>) -> Outcome<Atomic<'a>> {
+    let are_integers = [a, b].iter().all(|operand| operand.atomic_type() == AtomicType::Integer);
+    let (a, b) = (BigNumber::of(a), BigNumber::of(b));
+    let result = match op {
+        ArithmeticOp::Add => a.plus(&b),
+        ArithmeticOp::Subtract => a.plus(&b.negated()),
+        ArithmeticOp::Multiply => a.times(&b),
         _ if b.is_zero() => return Err(division_by_zero()),
-        ArithmeticOp::Divide => {
-            let digits = QUOTIENT_DIGITS.max(a.scale()).max(b.scale());
-            a.checked_div(b).map(|value| value.round_dp_with_strategy(digits, RoundingStrategy::MidpointTowardZero))
-        }
-        ArithmeticOp::IntegerDivide => {
-            let quotient = a.checked_rem(b).and_then(|rest| a.checked_sub(rest)?.checked_div(b)?.round().to_i64());
-            return quotient.map(Atomic::Integer).ok_or_else(overflow);
-        }
-        ArithmeticOp::Modulo => a.checked_rem(b),
+        ArithmeticOp::Divide => return a.divided(&b, QUOTIENT_DIGITS.max(a.scale()).max(b.scale())).into_decimal(),
+        ArithmeticOp::IntegerDivide => return a.divided_whole(&b).0.into_integer(),
+        ArithmeticOp::Modulo => a.divided_whole(&b).1,
     };
-    exact.map(Atomic::Decimal).ok_or_else(overflow)
+    if are_integers { result.into_integer() } else { result.into_decimal() }
+}
+
+/// The result of `idiv` for a quotient of doubles or floats.
+fn whole_quotient<'a>(quotient: f64) -> Outcome<Atomic<'a>> {
+    to_integer(&Atomic::Double(quotient)).map_err(|_| Failure::dynamic("FOAR0002", "the quotient is no finite number"))
 }
 
 fn doubles<'a>(op: ArithmeticOp, a: f64, b: f64) -> Outcome<Atomic<'a>> {
@@ -144,13 +183,13 @@ fn doubles<'a>(op: ArithmeticOp, a: f64, b: f64) -> Outcome<Atomic<'a>> {
         ArithmeticOp::Divide => a / b,
         ArithmeticOp::Modulo => a % b,
         ArithmeticOp::IntegerDivide if b == 0.0 => return Err(division_by_zero()),
-        ArithmeticOp::IntegerDivide => return (a / b).to_i64().map(Atomic::Integer).ok_or_else(overflow),
+        ArithmeticOp::IntegerDivide => return whole_quotient(a / b),
     }))
 }
 
 fn floats<'a>(op: ArithmeticOp, a: f32, b: f32) -> Outcome<Atomic<'a>> {
     if op == ArithmeticOp::IntegerDivide && b != 0.0 {
-        return (a / b).to_i64().map(Atomic::Integer).ok_or_else(overflow);
+        return whole_quotient((a / b).into());
     }
     // A double has more than twice the digits, so rounding twice does no harm.
     Ok(Atomic::Float(doubles(op, a.into(), b.into())?.to_number() as f32))
@@ -200,9 +239,14 @@ fn scaled(op: ArithmeticOp, units: i128, number: &Atomic<'_>) -> Outcome<i128> {
     // A float is promoted to a double first.
     let number = if let Atomic::Float(value) = number { &Atomic::Double((*value).into()) } else { number };
     let is_product = op == ArithmeticOp::Multiply;
+    if !number.truth()? && !is_product || number.to_number().is_infinite() && is_product {
+        return Err(Failure::dynamic("FODT0002", "the duration would be infinite"));
+    }
     let units = count(units)?;
-    let exact =
-        to_decimal(number).ok().and_then(|by| if is_product { units.checked_mul(by) } else { units.checked_div(by) });
+    let exact = to_decimal(number)
+        .ok()
+        .and_then(|by| by.as_decimal())
+        .and_then(|by| if is_product { units.checked_mul(by) } else { units.checked_div(by) });
     let rounded = match exact {
         Some(exact) => exact.checked_add(Decimal::new(5, 1)).and_then(|sum| sum.floor().to_i128()),
         None => {

@@ -1,5 +1,6 @@
 //! Casts between atomic types (Functions and Operators 3.1, §19).
 
+use super::big::BigNumber;
 use super::duration::Duration;
 use super::failure::{Failure, Outcome, not_castable};
 use super::moment::Moment;
@@ -7,8 +8,7 @@ use super::number::{decimal_to_float, parse_decimal, parse_double, parse_float, 
 use super::text::trim;
 use super::types::AtomicType;
 use super::value::Atomic;
-use rust_decimal::Decimal;
-use rust_decimal::prelude::ToPrimitive;
+use num_traits::ToPrimitive;
 
 /// `value cast as wanted`. It reads a text once, for which the caller is charged.
 ///
@@ -25,8 +25,8 @@ pub fn cast<'a>(value: &Atomic<'a>, wanted: AtomicType) -> Outcome<Atomic<'a>> {
         (_, AtomicType::Boolean) if value.is_numeric() => value.truth().map(Atomic::Boolean),
         (_, AtomicType::Double) if value.is_numeric() => value.to_double().map(Atomic::Double),
         (_, AtomicType::Float) if value.is_numeric() => Ok(Atomic::Float(to_float(value))),
-        (_, AtomicType::Decimal) if value.is_numeric() => to_decimal(value).map(Atomic::Decimal),
-        (_, AtomicType::Integer) if value.is_numeric() => to_integer(value).map(Atomic::Integer),
+        (_, AtomicType::Decimal) if value.is_numeric() => to_decimal(value),
+        (_, AtomicType::Integer) if value.is_numeric() => to_integer(value),
         (Atomic::DateTime(moment), AtomicType::Date) => Ok(Atomic::Date(moment.date())),
         (Atomic::DateTime(moment), AtomicType::Time) => Ok(Atomic::Time(moment.time())),
         (Atomic::Date(moment), AtomicType::DateTime) => Ok(Atomic::DateTime(*moment)),
@@ -52,8 +52,8 @@ fn parse<'a>(text: &str, wanted: AtomicType) -> Outcome<Atomic<'a>> {
         AtomicType::Untyped => Ok(Atomic::Untyped(text.to_owned().into())),
         AtomicType::String => Ok(Atomic::String(text.to_owned().into())),
         AtomicType::Boolean => parse_boolean(text).map(Atomic::Boolean),
-        AtomicType::Decimal => parse_decimal(text).map(Atomic::Decimal),
-        AtomicType::Integer => parse_integer(text).map(Atomic::Integer),
+        AtomicType::Decimal => parse_decimal(text),
+        AtomicType::Integer => parse_integer(text),
         AtomicType::Double => parse_double(text).map(Atomic::Double).ok_or_else(invalid),
         AtomicType::Float => parse_float(text).map(Atomic::Float).ok_or_else(invalid),
         AtomicType::Date => Moment::parse(text, wanted).map(Atomic::Date),
@@ -82,33 +82,41 @@ pub(super) fn to_float(number: &Atomic<'_>) -> f32 {
     match number {
         Atomic::Integer(value) => *value as f32,
         Atomic::Decimal(value) => decimal_to_float(*value),
+        Atomic::BigInteger(value) | Atomic::BigDecimal(value) => value.to_float(),
         _ => number.to_number() as f32,
     }
 }
 
-/// The error of a number that a type lacks; `code` is that of a finite one.
-fn does_not_fit(number: &Atomic<'_>, code: &'static str) -> Failure {
-    let code = if number.to_number().is_finite() { code } else { "FOCA0002" };
-    Failure::dynamic(code, format!("{} does not fit", number.to_text().as_str()))
+/// The error of NaN or an infinity, which only doubles and floats have.
+fn not_finite(number: &Atomic<'_>) -> Failure {
+    Failure::dynamic("FOCA0002", format!("{} does not fit", number.to_text().as_str()))
 }
 
 /// A number as a decimal; of a double or float, the shortest decimal that tells it from all others.
-pub(super) fn to_decimal(number: &Atomic<'_>) -> Outcome<Decimal> {
+pub(super) fn to_decimal<'a>(number: &Atomic<'_>) -> Outcome<Atomic<'a>> {
     let digits = match number {
-        Atomic::Integer(value) => return Ok((*value).into()),
-        Atomic::Decimal(value) => return Ok(*value),
+        Atomic::Integer(value) => return Ok(Atomic::Decimal((*value).into())),
+        Atomic::Decimal(value) => return Ok(Atomic::Decimal(*value)),
+        Atomic::BigInteger(_) | Atomic::BigDecimal(_) => return BigNumber::of(number).into_decimal(),
         Atomic::Float(value) => value.to_string(),
         _ => number.to_number().to_string(),
     };
-    parse_decimal(&digits).map_err(|_| does_not_fit(number, "FOCA0001"))
+    parse_decimal(&digits).map_err(|_| not_finite(number))
 }
 
 /// A number without its fraction.
-pub(super) fn to_integer(number: &Atomic<'_>) -> Outcome<i64> {
-    let integer = match number {
+pub(super) fn to_integer<'a>(number: &Atomic<'_>) -> Outcome<Atomic<'a>> {
+    let small = match number {
         Atomic::Integer(value) => Some(*value),
         Atomic::Decimal(value) => value.trunc().to_i64(),
-        _ => number.to_number().to_i64(),
+        Atomic::Double(_) | Atomic::Float(_) => number.to_number().to_i64(),
+        _ => None,
     };
-    integer.ok_or_else(|| does_not_fit(number, "FOCA0003"))
+    match (small, number) {
+        (Some(small), _) => Ok(Atomic::Integer(small)),
+        (_, Atomic::Double(_) | Atomic::Float(_)) => {
+            BigNumber::of_double(number.to_number()).ok_or_else(|| not_finite(number))?.into_integer()
+        }
+        _ => BigNumber::of(number).into_integer(),
+    }
 }

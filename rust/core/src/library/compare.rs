@@ -1,6 +1,7 @@
 //! Comparisons of atomic values (XPath 3.1 §3.7). They read a text once, for which the caller is charged.
 
-use super::cast::{cast, to_decimal, to_float};
+use super::big::BigNumber;
+use super::cast::{cast, to_float};
 use super::failure::{Failure, Outcome};
 use super::value::Atomic;
 use crate::xpath::ast::CompareOp;
@@ -26,7 +27,10 @@ pub fn numeric_order(a: &Atomic<'_>, b: &Atomic<'_>) -> Option<Ordering> {
         _ if !a.is_numeric() || !b.is_numeric() => None,
         (Atomic::Double(_), _) | (_, Atomic::Double(_)) => a.to_number().partial_cmp(&b.to_number()),
         (Atomic::Float(_), _) | (_, Atomic::Float(_)) => to_float(a).partial_cmp(&to_float(b)),
-        _ => Some(to_decimal(a).ok()?.cmp(&to_decimal(b).ok()?)),
+        _ => Some(match a.as_decimal().zip(b.as_decimal()) {
+            Some((a, b)) => a.cmp(&b),
+            None => BigNumber::of(a).order(&BigNumber::of(b)),
+        }),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Durations (XML Schema 1.1 part 2, §3.3.6), exact to the nanosecond.
 
-use super::failure::{Failure, Outcome, not_castable};
+use super::failure::{Failure, Outcome, Overflow, not_castable};
 use super::text::trim;
 use super::types::AtomicType;
 use std::fmt::Write;
@@ -24,7 +24,7 @@ pub struct Duration {
 
 /// The error of a duration that does not fit.
 pub(super) fn too_long() -> Failure {
-    Failure::dynamic("FODT0002", "the duration is too long")
+    Failure::overflow("FODT0002", Overflow::Duration)
 }
 
 impl Duration {

@@ -1,5 +1,9 @@
 //! Why an evaluation gives no value, and the meter that bounds its cost.
 
+use super::big::MOST_DIGITS;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use std::fmt;
 use std::rc::Rc;
 
 /// Cost of an item that is kept: the limit bounds memory too.
@@ -12,6 +16,39 @@ pub struct DynamicError {
     pub code: &'static str,
     /// What went wrong.
     pub message: String,
+    /// The limit of this implementation that caused it, if the value as such is valid.
+    pub overflow: Option<Overflow>,
+}
+
+impl DynamicError {
+    /// An error that does not come from a limit of this implementation.
+    pub fn new(code: &'static str, message: impl Into<String>) -> DynamicError {
+        DynamicError { code, message: message.into(), overflow: None }
+    }
+}
+
+/// A valid value that is too large for this implementation. A filter that meets one is undecided, not unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overflow {
+    /// An integer or a decimal.
+    Number,
+    /// The year of a date.
+    Year,
+    /// A duration.
+    Duration,
+    /// A pattern.
+    Pattern,
+}
+
+impl fmt::Display for Overflow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Overflow::Number => write!(f, "an integer or a decimal has more than {MOST_DIGITS} digits"),
+            Overflow::Year => f.write_str("a year has more than nine digits"),
+            Overflow::Duration => f.write_str("a duration is longer than 2^31 months or 2^63 seconds"),
+            Overflow::Pattern => f.write_str("a pattern is too large or too deeply nested"),
+        }
+    }
 }
 
 /// Why an evaluation gives no value.
@@ -30,7 +67,30 @@ impl Failure {
     /// A dynamic error.
     #[cold]
     pub fn dynamic(code: &'static str, message: impl Into<String>) -> Failure {
-        Failure::Dynamic(Rc::new(DynamicError { code, message: message.into() }))
+        Failure::Dynamic(Rc::new(DynamicError::new(code, message)))
+    }
+
+    /// The dynamic error for a value that is too large.
+    #[cold]
+    pub fn overflow(code: &'static str, overflow: Overflow) -> Failure {
+        Failure::dynamic(code, overflow.to_string()).caused_by(overflow)
+    }
+
+    /// The same dynamic error, as one that a limit of this implementation caused.
+    #[cold]
+    pub(super) fn caused_by(mut self, overflow: Overflow) -> Failure {
+        if let Failure::Dynamic(error) = &mut self {
+            Rc::make_mut(error).overflow = Some(overflow);
+        }
+        self
+    }
+
+    /// The limit of this implementation that caused a dynamic error.
+    pub fn as_overflow(&self) -> Option<Overflow> {
+        match self {
+            Failure::Dynamic(error) => error.overflow,
+            Failure::CostLimit => None,
+        }
     }
 
     /// The code of a dynamic error.
@@ -65,18 +125,24 @@ pub(super) fn not_castable(text: &str, wanted: &str) -> Failure {
 }
 
 /// Counts work in units: a node visited, a value compared, 16 bytes of text read or 2 written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Meter {
     /// What has been counted.
     pub cost: u64,
     /// The most that may be counted.
     pub limit: u64,
+    /// Set if an overflow, not the cost, ended the evaluation of a filter with [`Failure::CostLimit`].
+    pub overflow: Option<Overflow>,
+    /// The hashes of the patterns whose compilation has been counted.
+    pub(super) patterns: HashSet<u64, FixedState>,
+    /// The bytes that these patterns take.
+    pub(super) pattern_bytes: usize,
 }
 
 impl Meter {
     /// A meter that has counted nothing.
     pub fn new(limit: u64) -> Meter {
-        Meter { cost: 0, limit }
+        Meter { cost: 0, limit, overflow: None, patterns: HashSet::default(), pattern_bytes: 0 }
     }
 
     /// Counts so many units.

@@ -160,6 +160,7 @@ functions! {
     HoursFromDuration = "hours-from-duration", 1..=1, Numeric;
     MinutesFromDuration = "minutes-from-duration", 1..=1, Numeric;
     SecondsFromDuration = "seconds-from-duration", 1..=1, Numeric;
+    ParseDateTime = "sx:parse-dateTime", 1..=1, NotNumeric;
 }
 
 impl Function {

@@ -3,7 +3,8 @@
 //! For a constant `c` with the key `k`, a value `v` for which [`is_exact`] holds, and an operator other than `!=`,
 //! `v op c` is true exactly if `of_value(v) op k` is. The key is NaN where the comparison fails.
 
-use super::cast::{cast, to_decimal};
+use super::cast::cast;
+use super::compare::numeric_order;
 use super::number::{decimal_to_double, parse_decimal, parse_double};
 use super::types::AtomicType;
 use super::value::Atomic;
@@ -74,7 +75,7 @@ pub fn of_constant(constant: &Atomic<'_>) -> Option<(KeyKind, f64)> {
     match constant {
         Atomic::Double(value) => (!value.is_nan()).then_some((KeyKind::Double, *value)),
         Atomic::Integer(_) | Atomic::Decimal(_) => {
-            let value = to_decimal(constant).ok()?;
+            let value = constant.as_decimal()?;
             is_short(value).then(|| (KeyKind::Decimal, decimal_to_double(value)))
         }
         Atomic::Date(moment) => whole(KeyKind::Date, moment.instant()),
@@ -96,8 +97,9 @@ pub fn of_value(value: &Atomic<'_>, kind: KeyKind, is_general: bool) -> f64 {
         (Atomic::Untyped(_), _) => {
             cast(value, kind.atomic_type()).map_or(f64::NAN, |value| of_value(&value, kind, true))
         }
-        (Atomic::Integer(value), KeyKind::Decimal) => decimal_key((*value).into()),
-        (Atomic::Decimal(value), KeyKind::Decimal) => decimal_key(*value),
+        (Atomic::Integer(_) | Atomic::BigInteger(_) | Atomic::Decimal(_) | Atomic::BigDecimal(_), KeyKind::Decimal) => {
+            decimal_key(value)
+        }
         (_, KeyKind::Double | KeyKind::Decimal) if value.is_numeric() => value.to_number(),
         (Atomic::Date(moment), KeyKind::Date)
         | (Atomic::Time(moment), KeyKind::Time)
@@ -138,13 +140,13 @@ fn is_short(value: Decimal) -> bool {
 }
 
 /// The nearest double, or its neighbour if that is the key of a constant which differs from the value.
-fn decimal_key(value: Decimal) -> f64 {
-    let nearest = decimal_to_double(value);
-    if is_short(value) {
-        return nearest;
+fn decimal_key(value: &Atomic<'_>) -> f64 {
+    if let Some(short) = value.as_decimal().filter(|value| is_short(*value)) {
+        return decimal_to_double(short);
     }
-    let constant = parse_decimal(&nearest.to_string()).ok().filter(|constant| is_short(*constant));
-    match constant.map(|constant| value.cmp(&constant)) {
+    let nearest = value.to_number();
+    let constant = parse_decimal(&nearest.to_string()).ok().filter(|constant| of_constant(constant).is_some());
+    match constant.and_then(|constant| numeric_order(value, &constant)) {
         Some(Ordering::Less) => nearest.next_down(),
         Some(Ordering::Greater) => nearest.next_up(),
         _ => nearest,

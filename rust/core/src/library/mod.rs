@@ -4,6 +4,7 @@
 //! codepoint one, and the implicit time zone is UTC. Work that grows with the input is charged to a [`Meter`].
 
 mod arithmetic;
+mod big;
 mod cast;
 pub mod compare;
 mod duration;
@@ -23,9 +24,10 @@ mod value;
 mod words;
 
 pub use arithmetic::{ArithmeticOp, arithmetic, negate, unary_plus};
+pub use big::{BigNumber, MOST_DIGITS};
 pub use cast::{cast, parse_boolean};
 pub use duration::Duration;
-pub use failure::{DynamicError, Failure, KEEPING, Meter, Outcome};
+pub use failure::{DynamicError, Failure, KEEPING, Meter, Outcome, Overflow};
 pub use fragment::{AttributeName, Event, Fragment};
 pub use function::{CODEPOINT_COLLATION, Function, Returns};
 pub use functions::call;

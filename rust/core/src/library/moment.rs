@@ -1,7 +1,7 @@
 //! Dates and times (XML Schema 1.1 part 2, §3.3.7 to §3.3.9) in the proleptic Gregorian calendar with a year zero.
 
 use super::duration::{DAY, MINUTE, SECOND, parse_fraction, push_fraction};
-use super::failure::{Failure, Outcome, not_castable};
+use super::failure::{Failure, Outcome, Overflow, not_castable};
 use super::text::trim;
 use super::types::AtomicType;
 use std::fmt::Write;
@@ -27,7 +27,7 @@ pub struct Moment {
 }
 
 fn out_of_range() -> Failure {
-    Failure::dynamic("FODT0001", "the year has more than nine digits")
+    Failure::overflow("FODT0001", Overflow::Year)
 }
 
 /// Days since 1970-01-01. Years are counted from March here, so that the leap day is the last.

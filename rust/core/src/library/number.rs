@@ -1,61 +1,57 @@
 //! Numbers of XML Schema: lexical forms and conversions.
 
-use super::failure::{Failure, Outcome, not_castable, quoted};
+use super::big::BigNumber;
+use super::failure::{Failure, Outcome, Overflow, not_castable};
 use super::text::trim;
+use super::value::Atomic;
 use crate::xpath::evaluate::number::to_number;
 use rust_decimal::Decimal;
 use std::fmt::{Display, UpperExp};
-use std::num::IntErrorKind;
 
-/// The greatest coefficient of a decimal.
-const MOST_COEFFICIENT: i128 = (1 << 96) - 1;
+/// A machine decimal holds all numbers of so many digits.
+const DECIMAL_DIGITS: usize = 28;
 
 /// The `xs:integer` that a text stands for.
 ///
 /// # Errors
-/// `FOCA0003` for an integer of more than 64 bits, `FORG0001` for any other text.
-pub fn parse_integer(text: &str) -> Outcome<i64> {
-    let trimmed = trim(text);
-    trimmed.parse().map_err(|error: std::num::ParseIntError| match error.kind() {
-        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow if is_digits(&trimmed.as_bytes()[1..]) => {
-            Failure::dynamic("FOCA0003", format!("{} does not fit an xs:integer", quoted(text)))
-        }
-        _ => not_castable(text, "xs:integer"),
-    })
+/// `FOCA0003` for an integer with too many digits, `FORG0001` for any other text.
+pub fn parse_integer<'a>(text: &str) -> Outcome<Atomic<'a>> {
+    let signed = trim(text);
+    if let Ok(value) = signed.parse() {
+        return Ok(Atomic::Integer(value));
+    }
+    let digits = signed.strip_prefix(['+', '-']).unwrap_or(signed);
+    if digits.is_empty() || !is_digits(digits.as_bytes()) {
+        return Err(not_castable(text, "xs:integer"));
+    }
+    let number = BigNumber::of_digits(signed.starts_with('-'), digits, "");
+    number.ok_or_else(|| Failure::overflow("FOCA0003", Overflow::Number))?.into_integer()
 }
 
 fn is_digits(bytes: &[u8]) -> bool {
     bytes.iter().all(u8::is_ascii_digit)
 }
 
-/// The `xs:decimal` that a text stands for; fraction digits that do not fit are rounded off, halves away from zero.
+/// The `xs:decimal` that a text stands for, exactly.
 ///
 /// # Errors
-/// `FOCA0001` for a decimal whose integer part has more than 96 bits, `FORG0001` for any other text.
-pub fn parse_decimal(text: &str) -> Outcome<Decimal> {
+/// `FOCA0001` for a decimal with too many digits, `FORG0001` for any other text.
+pub fn parse_decimal<'a>(text: &str) -> Outcome<Atomic<'a>> {
     let signed = trim(text);
     let unsigned = signed.strip_prefix(['+', '-']).unwrap_or(signed);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     if whole.len() + fraction.len() == 0 || !is_digits(whole.as_bytes()) || !is_digits(fraction.as_bytes()) {
         return Err(not_castable(text, "xs:decimal"));
     }
-    let append = |coefficient: i128, digit: u8| {
-        Some(coefficient * 10 + i128::from(digit - b'0')).filter(|longer| *longer <= MOST_COEFFICIENT)
-    };
-    let Some(mut coefficient) = whole.bytes().try_fold(0, append) else {
-        return Err(Failure::dynamic("FOCA0001", format!("{} does not fit an xs:decimal", quoted(text))));
-    };
-    let mut scale = 0;
-    for digit in fraction.bytes() {
-        match append(coefficient, digit) {
-            Some(longer) if scale < Decimal::MAX_SCALE => (coefficient, scale) = (longer, scale + 1),
-            _ => {
-                coefficient = (coefficient + i128::from(digit >= b'5')).min(MOST_COEFFICIENT);
-                break;
-            }
-        }
+    let is_negative = signed.starts_with('-');
+    if whole.len() + fraction.len() > DECIMAL_DIGITS {
+        let number = BigNumber::of_digits(is_negative, whole, fraction);
+        return number.ok_or_else(|| Failure::overflow("FOCA0001", Overflow::Number))?.into_decimal();
     }
-    Ok(Decimal::from_i128_with_scale(if signed.starts_with('-') { -coefficient } else { coefficient }, scale))
+    let digits = whole.bytes().chain(fraction.bytes());
+    let coefficient = digits.fold(0, |coefficient, digit| coefficient * 10 + i128::from(digit - b'0'));
+    let coefficient = if is_negative { -coefficient } else { coefficient };
+    Ok(Atomic::Decimal(Decimal::from_i128_with_scale(coefficient, fraction.len() as u32)))
 }
 
 /// The `xs:double` that a text stands for (XML Schema 1.1 part 2, §3.3.5), white space around it allowed.

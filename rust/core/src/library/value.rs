@@ -1,5 +1,6 @@
 //! Items, atomic values and sequences over one untyped document.
 
+use super::big::BigNumber;
 use super::duration::Duration;
 use super::failure::{Failure, Meter, Outcome, not_castable};
 use super::fragment::Fragment;
@@ -103,10 +104,14 @@ pub enum Atomic<'a> {
     Untyped(Text<'a>),
     /// `xs:string`
     String(Text<'a>),
-    /// `xs:integer`
+    /// `xs:integer`, of at most 64 bits.
     Integer(i64),
-    /// `xs:decimal`
+    /// `xs:integer`, of more than 64 bits.
+    BigInteger(Rc<BigNumber>),
+    /// `xs:decimal`, of at most 96 bits and 28 fraction digits.
     Decimal(Decimal),
+    /// `xs:decimal`, any other.
+    BigDecimal(Rc<BigNumber>),
     /// `xs:double`
     Double(f64),
     /// `xs:float`
@@ -134,8 +139,8 @@ impl<'a> Atomic<'a> {
         match self {
             Atomic::Untyped(_) => AtomicType::Untyped,
             Atomic::String(_) => AtomicType::String,
-            Atomic::Integer(_) => AtomicType::Integer,
-            Atomic::Decimal(_) => AtomicType::Decimal,
+            Atomic::Integer(_) | Atomic::BigInteger(_) => AtomicType::Integer,
+            Atomic::Decimal(_) | Atomic::BigDecimal(_) => AtomicType::Decimal,
             Atomic::Double(_) => AtomicType::Double,
             Atomic::Float(_) => AtomicType::Float,
             Atomic::Boolean(_) => AtomicType::Boolean,
@@ -156,7 +161,44 @@ impl<'a> Atomic<'a> {
     /// Whether it is a number.
     #[inline]
     pub fn is_numeric(&self) -> bool {
-        matches!(self, Atomic::Integer(_) | Atomic::Decimal(_) | Atomic::Double(_) | Atomic::Float(_))
+        matches!(
+            self,
+            Atomic::Integer(_)
+                | Atomic::BigInteger(_)
+                | Atomic::Decimal(_)
+                | Atomic::BigDecimal(_)
+                | Atomic::Double(_)
+                | Atomic::Float(_)
+        )
+    }
+
+    /// The length of a text, or that of a text which costs as much to read as a big number does to work with.
+    #[inline]
+    pub fn read_bytes(&self) -> usize {
+        match self {
+            Atomic::Untyped(text) | Atomic::String(text) => text.len(),
+            Atomic::BigInteger(value) | Atomic::BigDecimal(value) => 16 * value.cost() as usize,
+            _ => 0,
+        }
+    }
+
+    /// The value of an integer or a decimal that needs no more than a machine decimal.
+    #[inline]
+    pub(super) fn as_decimal(&self) -> Option<Decimal> {
+        match self {
+            Atomic::Integer(value) => Some((*value).into()),
+            Atomic::Decimal(value) => Some(*value),
+            _ => None,
+        }
+    }
+
+    /// The value of an integer, or the nearest one of 64 bits: beyond those, positions and counts make no difference.
+    pub fn as_position(&self) -> Option<i64> {
+        match self {
+            Atomic::Integer(value) => Some(*value),
+            Atomic::BigInteger(value) => Some(if value.is_negative() { i64::MIN } else { i64::MAX }),
+            _ => None,
+        }
     }
 
     /// Whether it is the NaN of `xs:double` or `xs:float`.
@@ -189,6 +231,7 @@ impl<'a> Atomic<'a> {
             Atomic::Untyped(text) | Atomic::String(text) => text.clone(),
             Atomic::Integer(value) => Text::Shared(itoa::Buffer::new().format(*value).into()),
             Atomic::Decimal(value) => value.normalize().to_string().into(),
+            Atomic::BigInteger(value) | Atomic::BigDecimal(value) => value.to_string().into(),
             Atomic::Double(value) => double_text(*value).into(),
             Atomic::Float(value) => float_text(*value).into(),
             Atomic::Boolean(value) => Text::Borrowed(if *value { "true" } else { "false" }),
@@ -212,6 +255,7 @@ impl<'a> Atomic<'a> {
             Atomic::Untyped(text) => parse_double(text).ok_or_else(|| not_castable(text, "xs:double")),
             Atomic::Integer(value) => Ok(*value as f64),
             Atomic::Decimal(value) => Ok(decimal_to_double(*value)),
+            Atomic::BigInteger(value) | Atomic::BigDecimal(value) => Ok(value.to_double()),
             Atomic::Double(value) => Ok(*value),
             Atomic::Float(value) => Ok(f64::from(*value)),
             other => Err(Failure::dynamic("XPTY0004", format!("a number is needed, not {}", other.type_name()))),
@@ -238,6 +282,7 @@ impl<'a> Atomic<'a> {
             Atomic::Untyped(text) | Atomic::String(text) => !text.is_empty(),
             Atomic::Integer(value) => *value != 0,
             Atomic::Decimal(value) => !value.is_zero(),
+            Atomic::BigInteger(_) | Atomic::BigDecimal(_) => true,
             Atomic::Double(value) => *value != 0.0 && !value.is_nan(),
             Atomic::Float(value) => *value != 0.0 && !value.is_nan(),
             _ => {
@@ -250,11 +295,15 @@ impl<'a> Atomic<'a> {
 /// The typed value of an item; without a schema text is untyped.
 ///
 /// # Errors
-/// More cost than the limit, for a constructed node.
+/// More cost than the limit, for a constructed node or a big number.
 #[inline]
 pub fn atomize<'a>(item: &Item<'a>, environment: &mut Environment<'a, '_>) -> Outcome<Atomic<'a>> {
     let document = environment.document;
     Ok(match item {
+        Item::Atomic(value @ (Atomic::BigInteger(number) | Atomic::BigDecimal(number))) => {
+            environment.meter.charge(number.cost())?;
+            value.clone()
+        }
         Item::Atomic(value) => value.clone(),
         Item::Node(node) => {
             let text = Text::Borrowed(document.string_value(*node));

@@ -2,9 +2,11 @@
 //!
 //! A word is a run of letters and digits with their combining marks; everything else, apostrophes and underscores too,
 //! separates words. In scripts that are written without spaces each letter is a word, so that a phrase is found anywhere.
+//! Text is normalised and folded before it is cut, so that equivalent spellings have the same words.
 
 use super::text::ascii_length;
 use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::canonical_combining_class;
 use unicode_properties::{GeneralCategory as Category, GeneralCategoryGroup, UnicodeGeneralCategory};
 
 /// The versions of Unicode on which folded texts and words depend: major and minor, a byte each, of case mappings, of
@@ -34,8 +36,6 @@ fn role(found: char) -> Role {
         // The apostrophe that is a letter, the space without width, and the usual quotation marks and dashes.
         '\0'..='\x7f' | '\u{2bc}' | '\u{200b}' | '\u{2010}'..='\u{2027}' => Role::Separator,
         '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => Role::Ignored,
-        // The voicing marks of halfwidth Katakana.
-        '\u{ff9e}' | '\u{ff9f}' => Role::Mark,
         _ => match found.general_category() {
             Category::UppercaseLetter | Category::LowercaseLetter | Category::TitlecaseLetter => Role::Letter,
             Category::DecimalNumber => Role::Letter,
@@ -64,7 +64,6 @@ fn is_unspaced(letter: char) -> bool {
             | 0x31A0..=0x31BF
             | 0x31F0..=0x9FFF
             | 0xF900..=0xFAFF
-            | 0xFF66..=0xFF9D
             | 0x20000..=0x3FFFF
     )
 }
@@ -83,15 +82,13 @@ pub fn words(text: &str) -> String {
             bytes[at..end].iter().rev().take_while(|byte| end < bytes.len() && byte.is_ascii_alphanumeric());
         let end = end - unfinished.count();
         push_ascii(&bytes[at..end], &mut found);
-        at = end + push_word(&text[end..], &mut found);
+        at = end + push_run(&text[end..], &mut found);
     }
     finished(found)
 }
 
 fn finished(mut found: Vec<u8>) -> String {
-    if found.last() != Some(&b' ') {
-        found.push(b' ');
-    }
+    end_word(&mut found);
     if found.len() == 1 { String::new() } else { String::from_utf8(found).unwrap_or_default() }
 }
 
@@ -124,35 +121,62 @@ fn push_ascii(bytes: &[u8], found: &mut Vec<u8>) {
     found.truncate(length);
 }
 
-/// Appends the word that a text begins with, and a space; gives the bytes read: those of one character if there is no word.
-fn push_word(text: &str, found: &mut Vec<u8>) -> usize {
-    let Some(first) = text.chars().next() else { return 0 };
-    let first_role = role(first);
-    if !matches!(first_role, Role::Letter | Role::Alone) {
-        return first.len_utf8();
-    }
-    let is_end = |(at, next): &(usize, char)| match role(*next) {
-        Role::Mark | Role::Ignored => false,
-        Role::Letter => first_role == Role::Alone,
-        Role::Alone | Role::Separator => *at > 0,
+/// Whether a character separates words however the text around it is normalised.
+///
+/// The signs of trade marks are among these although they are normalised to letters: `Java™` has the word `java`.
+fn ends_run(found: char) -> bool {
+    (found.is_ascii() && !found.is_ascii_alphanumeric())
+        || matches!(found, '\u{a0}' | '\u{2010}'..='\u{2027}' | '™' | '℠')
+}
+
+/// Appends the words up to the first character that [ends a run](ends_run), each with a space; gives the bytes read.
+fn push_run(text: &str, found: &mut Vec<u8>) -> usize {
+    let (run, read) = match text.char_indices().find(|(_, next)| ends_run(*next)) {
+        Some((at, end)) => (&text[..at], at + end.len_utf8()),
+        None => (text, text.len()),
     };
-    let word = &text[..text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)];
-    let start = found.len();
-    if word.is_ascii() {
-        found.extend(word.bytes().map(|byte| byte.to_ascii_lowercase()));
+    if run.is_ascii() {
+        push_ascii(run.as_bytes(), found);
     } else {
-        let normal = word.chars().filter(|letter| role(*letter) != Role::Ignored).nfkc();
-        // The lower case of a capital I with a dot would keep the dot as a mark.
-        let lower = normal.map(|letter| if letter == 'İ' { 'i' } else { letter }).flat_map(char::to_lowercase);
-        let folded = lower.flat_map(char::to_uppercase).flat_map(char::to_lowercase).nfc();
-        for letter in folded.filter(|letter| role(*letter) != Role::Separator) {
-            found.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        // The role of the first letter of the current word.
+        let mut word = Role::Separator;
+        for letter in normalised(run) {
+            let own = role(letter);
+            if own != Role::Mark && (own, word) != (Role::Letter, Role::Letter) {
+                end_word(found);
+                word = own;
+            }
+            if word != Role::Separator {
+                found.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+            }
         }
     }
-    if found.len() > start {
+    end_word(found);
+    read
+}
+
+fn end_word(found: &mut Vec<u8>) {
+    if found.last() != Some(&b' ') {
         found.push(b' ');
     }
-    word.len()
+}
+
+/// The visible characters of a text, case-folded and in normalization form KC.
+fn normalised(text: &str) -> impl Iterator<Item = char> {
+    /// The combining class of marks above a letter.
+    const ABOVE: u8 = 230;
+    let decomposed = text.chars().filter(|letter| role(*letter) != Role::Ignored).nfkd();
+    let folded = decomposed.flat_map(char::to_lowercase).flat_map(char::to_uppercase).flat_map(char::to_lowercase);
+    // An `i` has its dot already. The lower case of `İ` has a second one, as a mark.
+    let mut is_on_i = false;
+    let is_kept = move |letter: &char| {
+        if is_on_i && *letter == '\u{307}' {
+            return false;
+        }
+        is_on_i = *letter == 'i' || (is_on_i && !matches!(canonical_combining_class(*letter), 0 | ABOVE));
+        true
+    };
+    folded.filter(is_kept).nfc()
 }
 
 /// The symbols of a phrase that word search ignores although they may matter, as in `C++`, `C#` and `.NET`.
@@ -163,7 +187,11 @@ pub fn lost_symbols(phrase: &str) -> Option<String> {
         let is_lost = match found {
             '#' | '%' | '&' | '*' | '@' => true,
             '.' => before.is_whitespace() && phrase[at + 1..].starts_with(char::is_alphanumeric),
-            _ => found.general_category_group() == GeneralCategoryGroup::Symbol,
+            _ => {
+                let is_symbol = |part: char| part.general_category_group() == GeneralCategoryGroup::Symbol;
+                is_symbol(found)
+                    && (ends_run(found) || std::iter::once(found).nfkc().any(|part| is_symbol(part) || part == ' '))
+            }
         };
         // A few are enough for a warning.
         if is_lost && lost.len() < 32 && !lost.contains(found) {
@@ -192,6 +220,9 @@ mod tests {
             ("ΟΔΟΣ οδος", " οδοσ οδοσ "),
             ("İstanbul ﬁn Ａ１ Java™", " istanbul fin a1 java "),
             ("co\u{ad}op a\u{200b}b", " coop a b "),
+            ("i\u{307}stanbul I\u{307}STANBUL ıstanbul", " istanbul istanbul istanbul "),
+            ("CO₂ m² Ⓐ \u{2f47}本 ㈱", " co2 m2 a 日 本 株 "),
+            ("น้ำ น้\u{e4d}า", " น้\u{e4d} า น้\u{e4d} า "),
             ("ㄅㄆ", " ㄅ ㄆ "),
             ("東京でPython ｶﾞガ", " 東 京 で python ガ ガ "),
             ("서울 हिन्दी", " 서울 हिन्दी "),
@@ -209,7 +240,7 @@ mod tests {
             let text = random.text(letters, length);
             let (mut general, mut at) = (vec![b' '], 0);
             while at < text.len() {
-                at += push_word(&text[at..], &mut general);
+                at += push_run(&text[at..], &mut general);
             }
             let found = words(&text);
             assert_eq!(found, finished(general), "{text:?}");
@@ -219,10 +250,25 @@ mod tests {
     }
 
     #[test]
+    fn every_character_has_the_words_of_its_other_spellings() {
+        for letter in ('\0'..='\u{2fa1d}').filter(|letter| !matches!(letter, '™' | '℠')) {
+            let text = format!("a{letter}b {letter}");
+            let found = words(&text);
+            for other in [text.nfkc().collect(), text.nfkd().collect(), text.to_lowercase(), found.clone()] {
+                assert_eq!(words(&other), found, "{letter:?}");
+            }
+        }
+    }
+
+    #[test]
     fn symbols_that_matter_are_named() {
-        for (phrase, lost) in
-            [("C++", Some("+")), ("C# or F#", Some("#")), (".NET $5", Some(".$")), ("e-mail, it's U.S.", None)]
-        {
+        for (phrase, lost) in [
+            ("C++", Some("+")),
+            ("C# or F#", Some("#")),
+            (".NET $5", Some(".$")),
+            ("e-mail, it's U.S.", None),
+            ("CO₂ \u{2f47}", None),
+        ] {
             assert_eq!(lost_symbols(phrase).as_deref(), lost);
         }
     }

@@ -51,7 +51,7 @@ pub(super) fn decide(
     let symbols: Vec<DocumentSymbols> =
         snapshot.segments.iter().map(|part| DocumentSymbols::new(document, part.segment.symbols())).collect();
     let (mut cells, mut constants) = (Vec::new(), Vec::new());
-    while !open.is_empty() && budget.next_round() {
+    while !open.is_empty() && budget.next_round_for(open.len()) {
         open.retain(|(number, row)| {
             let view = snapshot.segments[*number].segment.view();
             if !verdicts.matter(snapshot, *number, stream, view.subscriptions_of(*row)) {
@@ -63,10 +63,14 @@ pub(super) fn decide(
             let mut evaluator = Evaluator::new(document, &symbols[*number], budget.allowance());
             let outcome = evaluator.boolean(Query { cells: &cells, root }, &constants);
             budget.charge(evaluator.cost());
-            if let Ok(true) = outcome {
-                verdicts.hold(snapshot, *number, stream, view.subscriptions_of(*row));
+            match outcome {
+                Ok(true) => verdicts.hold(snapshot, *number, stream, view.subscriptions_of(*row)),
+                Ok(false) => {}
+                Err(error) if matches!(error, EvaluateError::CostLimit { .. }) => return true,
+                // A larger allowance would not help.
+                Err(error) => verdicts.fail(snapshot, *number, stream, view.subscriptions_of(*row), &error),
             }
-            outcome.is_err()
+            false
         });
     }
     let error = EvaluateError::CostLimit { limit: budget.limit() };

@@ -103,7 +103,7 @@ impl<'a> Builder<'a> {
         if let Some(open) = self.open.last_mut() {
             if open.has_content {
                 let message = format!("the attribute {local} comes after other content of its element");
-                return Err(DynamicError { code: "XQTY0024", message });
+                return Err(DynamicError::new("XQTY0024", message));
             }
             // Most elements have a handful of attributes; the others do not make it quadratic.
             let is_known = if open.attributes.len() < FEW {
@@ -120,7 +120,7 @@ impl<'a> Builder<'a> {
                 open.names.contains(&(local, uri))
             };
             if is_known {
-                return Err(DynamicError { code: "XQDY0025", message: format!("two attributes are named {local}") });
+                return Err(DynamicError::new("XQDY0025", format!("two attributes are named {local}")));
             }
             open.attributes.push(name);
         }

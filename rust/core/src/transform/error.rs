@@ -1,7 +1,6 @@
 //! Why a transformation of one document gave up.
 
 use crate::library::{DynamicError, Failure};
-use crate::xpath::evaluate::EvaluateError;
 use std::fmt;
 use std::rc::Rc;
 
@@ -43,7 +42,7 @@ impl TransformError {
 }
 
 impl From<DynamicError> for TransformError {
-    fn from(DynamicError { code, message }: DynamicError) -> TransformError {
+    fn from(DynamicError { code, message, .. }: DynamicError) -> TransformError {
         TransformError::Dynamic { code, message }
     }
 }
@@ -51,13 +50,6 @@ impl From<DynamicError> for TransformError {
 impl From<DynamicError> for Failure {
     fn from(error: DynamicError) -> Failure {
         Failure::Dynamic(error.into())
-    }
-}
-
-impl From<EvaluateError> for TransformError {
-    fn from(error: EvaluateError) -> TransformError {
-        let EvaluateError::CostLimit { limit } = error;
-        TransformError::CostLimit { limit }
     }
 }
 

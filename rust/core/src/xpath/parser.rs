@@ -25,17 +25,20 @@ pub struct QueryLimits {
     pub depth: usize,
     /// Most cells.
     pub cells: usize,
+    /// Whether the query was accepted before, perhaps by an earlier release. It is not refused by checks added since.
+    pub is_stored: bool,
 }
 
 impl QueryLimits {
     /// For queries that were accepted before, under any settings. Settings allow a depth of 1,000; the rest is room for
     /// the parentheses of decompiled filters.
-    pub const STORED: QueryLimits = QueryLimits { length_bytes: usize::MAX, depth: 4096, cells: usize::MAX };
+    pub const STORED: QueryLimits =
+        QueryLimits { length_bytes: usize::MAX, depth: 4096, cells: usize::MAX, is_stored: true };
 }
 
 impl Default for QueryLimits {
     fn default() -> Self {
-        QueryLimits { length_bytes: 1 << 20, depth: 200, cells: 1 << 18 }
+        QueryLimits { length_bytes: 1 << 20, depth: 200, cells: 1 << 18, is_stored: false }
     }
 }
 

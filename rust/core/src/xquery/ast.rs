@@ -5,7 +5,9 @@
 //! in white space, prefixes of names or variable names are equal expressions, which is how identical plans are found.
 //! Nesting is bounded by the parser, so recursion over expressions is safe.
 
+use crate::library::number::{parse_decimal, parse_integer};
 pub use crate::library::{ArithmeticOp, Function, SequenceType};
+use crate::library::{Atomic, Text};
 pub use crate::xpath::ast::{Axis, CompareOp};
 use rust_decimal::Decimal;
 use std::hash::{Hash, Hasher};
@@ -51,8 +53,24 @@ pub enum Literal {
     Integer(i64),
     /// `1.5`
     Decimal(Decimal),
+    /// An integer or a decimal that is too long for the variants above, as written.
+    Big(Box<str>),
     /// `1e3`
     Double(Double),
+}
+
+impl Literal {
+    /// Its value; `None` for a number with too many digits, which the parser refuses.
+    pub fn value(&self) -> Option<Atomic<'_>> {
+        Some(match self {
+            Literal::String(text) => Atomic::String(Text::Borrowed(text)),
+            Literal::Integer(value) => Atomic::Integer(*value),
+            Literal::Decimal(value) => Atomic::Decimal(*value),
+            Literal::Big(text) if text.contains('.') => parse_decimal(text).ok()?,
+            Literal::Big(text) => parse_integer(text).ok()?,
+            Literal::Double(value) => Atomic::Double(value.0),
+        })
+    }
 }
 
 /// Comparisons.

@@ -1,10 +1,11 @@
 //! Function calls, and what is checked of them before any document is seen (XPath 3.1 §3.1.5, §3.16).
 
-use super::ast::{Expr, Function, Literal, SequenceType, TypeOp};
+use super::ast::{Expr, Function, SequenceType, TypeOp};
 use super::error::XQueryErrorKind;
 use super::parser::{Dialect, FN_URI, Parsed, Parser, XS_URI};
+use super::patterns::{first_invalid, has_pattern, text_of};
 use super::types::is_other_type;
-use crate::library::{AtomicType, CODEPOINT_COLLATION, Failure, ItemType, Occurrence, regex};
+use crate::library::{AtomicType, CODEPOINT_COLLATION, ItemType, Occurrence};
 
 /// Functions of XPath 3.1 that are not in the subset.
 const OTHER_FUNCTIONS: &str = "\
@@ -226,32 +227,21 @@ impl<'t> Parser<'t> {
     }
 
     /// Refuses literal flags, patterns and replacements with which a call can only fail.
-    fn check_regex(&self, function: Function, arguments: &[Argument]) -> Parsed<()> {
-        let flags_at = match function {
-            Function::Matches | Function::Tokenize if arguments.len() > 1 => 2,
-            Function::Replace => 3,
-            _ => return Ok(()),
-        };
-        let refused = |number: usize, checked| match checked {
-            Err(Failure::Dynamic(error)) => {
-                let message = format!("{}(): {} ({})", function.name(), error.message, error.code);
-                Err(self.error_at(XQueryErrorKind::Syntax, message, arguments[number].1))
-            }
-            _ => Ok(()),
-        };
-        let Some(flags) = arguments.get(flags_at).map_or(Some(""), |(flags, _)| text_of(flags)) else { return Ok(()) };
-        if !flags.is_empty() {
-            refused(flags_at, regex::check("a", flags))?;
+    /// Other arguments are checked when the whole query has been read.
+    fn check_regex(&mut self, function: Function, arguments: &[Argument]) -> Parsed<()> {
+        if !has_pattern(function, arguments.len()) {
+            return Ok(());
         }
-        let Some(pattern) = text_of(&arguments[1].0) else { return Ok(()) };
-        refused(1, regex::check(pattern, flags))?;
-        if function != Function::Matches {
-            refused(1, regex::check_separator(pattern, flags))?;
+        let mut texts: Vec<Option<&str>> = arguments.iter().map(|(argument, _)| text_of(argument)).collect();
+        if texts[1..].contains(&None) {
+            self.pattern_calls.push(arguments.iter().map(|(_, offset)| *offset).collect());
         }
-        match arguments.get(2).and_then(|(replacement, _)| text_of(replacement)) {
-            Some(text) if function == Function::Replace => refused(2, regex::check_replacement(pattern, flags, text)),
-            _ => Ok(()),
+        if function == Function::Replace && texts[1].is_none() {
+            // The replacement is checked with the computed pattern, so that stored queries are exempt.
+            texts[2] = None;
         }
+        first_invalid(function, &texts)
+            .or_else(|(argument, failure)| self.refuse_pattern(function, failure, arguments[argument].1))
     }
 
     /// The document, by a call of `doc` or `document`.
@@ -278,8 +268,4 @@ impl<'t> Parser<'t> {
         }
         Ok(Expr::Root)
     }
-}
-
-fn text_of(expr: &Expr) -> Option<&str> {
-    if let Expr::Literal(Literal::String(text)) = expr { Some(text) } else { None }
 }

@@ -91,6 +91,7 @@ impl<'e> Writer<'e> {
             Expr::Literal(Literal::Integer(number)) => number.to_string(),
             Expr::Literal(Literal::Decimal(number)) if number.scale() == 0 => format!("{number}."),
             Expr::Literal(Literal::Decimal(number)) => number.to_string(),
+            Expr::Literal(Literal::Big(text)) => text.to_string(),
             Expr::Literal(Literal::Double(number)) => format!("{:e}", number.0),
             Expr::Sequence(members) => format!("({})", self.list(members)),
             Expr::Variable(slot) => format!("$v{slot}"),

@@ -31,6 +31,7 @@ pub(crate) fn parse_constructor<'t>(
     let (_, first) = read(text, start, context, &[])?;
     let names: Vec<Name> = first.free.iter().map(|(name, _)| name.clone()).collect();
     let (body, second) = read(text, start, context, &names)?;
+    second.check_computed_patterns(&body)?;
     let module = Module { body, slots: second.constructed.len() as Slot, second_document: None };
     let variables = first.free.into_iter().map(|(name, offset)| (name.local, offset)).collect();
     Ok(Constructor { module, end: second.at, variables })

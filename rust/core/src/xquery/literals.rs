@@ -4,6 +4,7 @@ use super::ast::{Double, Expr, Literal};
 use super::error::XQueryErrorKind;
 use super::parser::{Dialect, Parsed, Parser};
 use crate::document::chars::{character_reference, predefined};
+use crate::library::MOST_DIGITS;
 use std::borrow::Cow;
 
 /// A text with the ends of its lines as XML has them.
@@ -95,18 +96,20 @@ impl<'t> Parser<'t> {
             return Err(self.unexpected("white space or an operator after a number"));
         }
         let text = &self.text[start..self.at];
-        let too_large = |parser: &Self| {
-            parser.error_at(XQueryErrorKind::Limit, format!("the number {text} is too large or too precise"), start)
-        };
         let literal = if has_exponent {
-            Literal::Double(Double(text.parse().map_err(|_| too_large(self))?))
+            text.parse().ok().map(|value| Literal::Double(Double(value)))
         } else if has_point {
             let plain = text.trim_end_matches('.');
             let whole = if plain.starts_with('.') { format!("0{plain}") } else { plain.to_owned() };
-            Literal::Decimal(rust_decimal::Decimal::from_str_exact(&whole).map_err(|_| too_large(self))?)
+            rust_decimal::Decimal::from_str_exact(&whole).ok().map(Literal::Decimal)
         } else {
-            Literal::Integer(text.parse().map_err(|_| too_large(self))?)
+            text.parse().ok().map(Literal::Integer)
         };
+        let literal = literal.unwrap_or_else(|| Literal::Big(text.into()));
+        if literal.value().is_none() {
+            let message = format!("this number has more than {MOST_DIGITS} digits");
+            return Err(self.error_at(XQueryErrorKind::Limit, message, start));
+        }
         Ok(Expr::Literal(literal))
     }
 }

@@ -322,6 +322,8 @@ fn literal(builder: &mut QueryBuilder, value: &Literal) -> ExprId {
         Literal::Integer(value) => builder.literal(NumberType::Integer, itoa::Buffer::new().format(*value)),
         Literal::Decimal(value) if value.scale() == 0 => builder.literal(NumberType::Decimal, &format!("{value}.0")),
         Literal::Decimal(value) => builder.literal(NumberType::Decimal, &value.to_string()),
+        Literal::Big(text) if text.contains('.') => builder.literal(NumberType::Decimal, text),
+        Literal::Big(text) => builder.literal(NumberType::Integer, text),
         Literal::Double(value) => {
             builder.literal(NumberType::Double, &format!("{:e}", value.0).replace("inf", "1e999"))
         }

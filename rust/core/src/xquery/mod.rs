@@ -14,6 +14,7 @@ pub(crate) mod lower;
 mod operators;
 pub mod parser;
 mod paths;
+mod patterns;
 mod prolog;
 mod types;
 mod visit;

@@ -188,7 +188,11 @@ impl Parser<'_> {
             Expr::Literal(Literal::Integer(value)) if negative => Expr::Literal(Literal::Integer(-value)),
             Expr::Literal(Literal::Decimal(value)) if negative => Expr::Literal(Literal::Decimal(-value)),
             Expr::Literal(Literal::Double(value)) if negative => Expr::Literal(Literal::Double(Double(-value.0))),
-            number @ Expr::Literal(Literal::Integer(_) | Literal::Decimal(_) | Literal::Double(_)) => number,
+            Expr::Literal(Literal::Big(text)) if negative => {
+                Expr::Literal(Literal::Big(text.strip_prefix('-').map_or_else(|| format!("-{text}").into(), Box::from)))
+            }
+            number
+            @ Expr::Literal(Literal::Integer(_) | Literal::Decimal(_) | Literal::Big(_) | Literal::Double(_)) => number,
             operand => {
                 self.deepen(2)?;
                 let negated = Expr::Negate(Box::new(operand));

@@ -3,7 +3,6 @@
 use super::error::XQueryErrorKind;
 use super::parser::{Parsed, Parser};
 use crate::document::{XML_URI, XMLNS_URI};
-use crate::xpath::parser::QueryLimits;
 use std::borrow::Cow;
 
 /// What follows `declare`; any other word is an operator, and `declare` a name.
@@ -99,7 +98,7 @@ impl Parser<'_> {
                 self.expect_keyword("namespace")?;
                 let uri = self.string_literal()?;
                 // Stored queries were accepted once, and still have to load.
-                if matches!(uri.trim(), XML_URI | XMLNS_URI) && self.limits != QueryLimits::STORED {
+                if matches!(uri.trim(), XML_URI | XMLNS_URI) && !self.limits.is_stored {
                     let message = format!("{} is reserved and can not be the default element namespace", uri.trim());
                     return Err(self.error_at(XQueryErrorKind::Syntax, message, start));
                 }

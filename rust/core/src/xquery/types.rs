@@ -1,9 +1,9 @@
 //! Sequence types and the operators that take them (XPath 3.1 §2.5.4, §3.14).
 
-use super::ast::{Expr, Literal, NodeTest, TypeOp};
+use super::ast::{Expr, NodeTest, TypeOp};
 use super::error::XQueryErrorKind;
 use super::parser::{Dialect, Parsed, Parser, XS_URI};
-use crate::library::{Atomic, AtomicType, Failure, ItemType, Occurrence, SequenceType, Text, cast};
+use crate::library::{Atomic, AtomicType, Failure, ItemType, Occurrence, SequenceType, cast};
 use crate::xpath::ast::Axis;
 
 /// The operators, those that bind most tightly first; each occurs at most once behind an operand.
@@ -145,10 +145,7 @@ impl Parser<'_> {
 /// The value of a literal, or of casts of one.
 fn constant(expr: &Expr) -> Option<Result<Atomic<'_>, Failure>> {
     Some(Ok(match expr {
-        Expr::Literal(Literal::String(text)) => Atomic::String(Text::Borrowed(text)),
-        Expr::Literal(Literal::Integer(value)) => Atomic::Integer(*value),
-        Expr::Literal(Literal::Decimal(value)) => Atomic::Decimal(*value),
-        Expr::Literal(Literal::Double(value)) => Atomic::Double(value.0),
+        Expr::Literal(literal) => literal.value()?,
         Expr::Typed(TypeOp::Cast, operand, SequenceType { item: ItemType::Atomic(wanted), .. }) => {
             return Some(constant(operand)?.and_then(|value| cast(&value, *wanted)));
         }

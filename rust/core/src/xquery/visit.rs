@@ -1,12 +1,12 @@
-//! The operands of expressions, for walks that change them.
+//! The operands of expressions, for walks that read or change them.
 
 use super::ast::{Clause, Expr, Part, Step};
 
-impl Expr {
-    /// Its operands in the order written, each with whether it has a context item of its own.
-    pub(crate) fn operands(&mut self) -> Vec<(&mut Expr, bool)> {
-        let (mut plain, mut focused): (Vec<&mut Expr>, Vec<&mut Expr>) = (Vec::new(), Vec::new());
-        match self {
+/// The operands of an expression, by shared or by mutable references.
+macro_rules! operands {
+    ($expr:expr, $iter:ident $(, $mutable:tt)?) => {{
+        let (mut plain, mut focused): (Vec<&$($mutable)? Expr>, Vec<&$($mutable)? Expr>) = (Vec::new(), Vec::new());
+        match $expr {
             Expr::Literal(_)
             | Expr::Variable(_)
             | Expr::Root
@@ -15,27 +15,27 @@ impl Expr {
             | Expr::ProcessingInstruction(..) => {}
             Expr::Sequence(members) | Expr::Call(_, members) => plain.extend(members),
             Expr::Flwor(flwor) => {
-                for clause in &mut flwor.clauses {
+                for clause in &$($mutable)? flwor.clauses {
                     match clause {
                         Clause::For { sequence: expr, .. } | Clause::Let { value: expr, .. } | Clause::Where(expr) => {
                             plain.push(expr);
                         }
-                        Clause::OrderBy(keys) => plain.extend(keys.iter_mut().map(|key| &mut key.key)),
+                        Clause::OrderBy(keys) => plain.extend(keys.$iter().map(|key| &$($mutable)? key.key)),
                     }
                 }
-                plain.push(&mut flwor.result);
+                plain.push(&$($mutable)? flwor.result);
             }
             Expr::Quantified { bindings, satisfies, .. } => {
-                plain.extend(bindings.iter_mut().map(|(_, sequence)| sequence));
+                plain.extend(bindings.$iter().map(|(_, sequence)| sequence));
                 plain.push(satisfies);
             }
-            Expr::If(condition, yes, no) => plain.extend([&mut **condition, yes, no]),
+            Expr::If(condition, yes, no) => plain.extend([&$($mutable)? **condition, yes, no]),
             Expr::Or(a, b)
             | Expr::And(a, b)
             | Expr::Compare(_, a, b)
             | Expr::Arithmetic(_, a, b)
             | Expr::Range(a, b)
-            | Expr::Combine(_, a, b) => plain.extend([&mut **a, b]),
+            | Expr::Combine(_, a, b) => plain.extend([&$($mutable)? **a, b]),
             Expr::Negate(a) | Expr::Typed(_, a, _) | Expr::ComputedAttribute(_, a) | Expr::ComputedText(a) => {
                 plain.push(a);
             }
@@ -48,8 +48,8 @@ impl Expr {
                 focused.extend(predicates);
             }
             Expr::Path(path) => {
-                plain.push(&mut path.start);
-                for step in &mut path.steps {
+                plain.push(&$($mutable)? path.start);
+                for step in &$($mutable)? path.steps {
                     match step {
                         Step::Axis { predicates, .. } => focused.extend(predicates),
                         Step::Expr(expr) => focused.push(expr),
@@ -57,7 +57,7 @@ impl Expr {
                 }
             }
             Expr::Element(element) => {
-                for part in element.attributes.iter_mut().flat_map(|(_, parts)| parts).chain(&mut element.content) {
+                for part in element.attributes.$iter().flat_map(|(_, parts)| parts).chain(&$($mutable)? element.content) {
                     if let Part::Expr(expr) = part {
                         plain.push(expr);
                     }
@@ -66,6 +66,18 @@ impl Expr {
         }
         let plain = plain.into_iter().map(|operand| (operand, false));
         plain.chain(focused.into_iter().map(|operand| (operand, true))).collect()
+    }};
+}
+
+impl Expr {
+    /// Its operands in the order written, each with whether it has a context item of its own.
+    pub(crate) fn operands(&mut self) -> Vec<(&mut Expr, bool)> {
+        operands!(self, iter_mut, mut)
+    }
+
+    /// The same for reading.
+    pub(crate) fn operands_ref(&self) -> Vec<(&Expr, bool)> {
+        operands!(self, iter)
     }
 
     /// Calls `each` for all expressions in it, inner ones first, and for itself.

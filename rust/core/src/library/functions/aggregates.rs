@@ -41,6 +41,7 @@ impl<'a> Call<'a, '_, '_> {
                 return Err(invalid(format!("{} can not be added to {}", value.type_name(), total.type_name())));
             }
             total = arithmetic(ArithmeticOp::Add, &total, &value)?;
+            self.meter().charge(total.read_bytes() as u64 / 16)?;
         }
         if self.function == Function::Avg {
             total = arithmetic(ArithmeticOp::Divide, &total, &Atomic::Integer(count as i64))?;
@@ -60,6 +61,9 @@ impl<'a> Call<'a, '_, '_> {
             }
             // The first is compared with itself, since its type may have no order.
             let other = best.as_ref().unwrap_or(&value);
+            if other.is_numeric() {
+                self.meter().charge(other.read_bytes() as u64 / 16)?;
+            }
             let order = compare::order(&value, other).map_err(|_| invalid("values of types that do not compare"))?;
             if best.is_none() || value.is_nan() || order == Some(wanted) {
                 best = Some(value);

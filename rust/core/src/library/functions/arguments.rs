@@ -34,9 +34,9 @@ pub(super) fn converted(value: Atomic<'_>, wanted: AtomicType) -> Outcome<Atomic
     }
 }
 
-/// A value that has to be an integer.
+/// A value that has to be an integer, as a [position](Atomic::as_position).
 pub(super) fn into_integer(value: Atomic<'_>) -> Outcome<i64> {
-    crate::library::cast::to_integer(&converted(value, AtomicType::Integer)?)
+    Ok(converted(value, AtomicType::Integer)?.as_position().unwrap_or(0))
 }
 
 impl<'a> Call<'a, '_, '_> {

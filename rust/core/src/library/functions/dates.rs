@@ -3,8 +3,10 @@
 use super::arguments::Call;
 use super::ietf_date;
 use crate::library::duration::{DAY, HOUR, MINUTE};
+use crate::library::failure::quoted;
 use crate::library::moment::MOST_OFFSET;
 use crate::library::{Atomic, AtomicType, Duration, Failure, Function as F, Moment, Outcome};
+use crate::timestamps::parse_date;
 use rust_decimal::Decimal;
 
 /// A moment as a value of one of the three types.
@@ -71,6 +73,15 @@ impl<'a> Call<'a, '_, '_> {
         let Some(text) = self.optional_text(0)? else { return Ok(None) };
         self.meter().charge_made(text.len())?;
         Ok(Some(Atomic::DateTime(ietf_date::parse(&text)?)))
+    }
+
+    /// `sx:parse-dateTime`: a time in any form that event times may have, in UTC.
+    pub(super) fn parse_date_time(&mut self) -> Outcome<Option<Atomic<'a>>> {
+        let Some(text) = self.optional_text(0)? else { return Ok(None) };
+        self.meter().charge_made(text.len())?;
+        let time =
+            parse_date(&text).map_err(|error| Failure::dynamic("FORG0001", format!("{} {error}", quoted(&text))))?;
+        Ok(Some(Atomic::DateTime(Moment::from_microseconds(time))))
     }
 
     /// The `adjust-…-to-timezone` functions.

@@ -108,6 +108,7 @@ pub fn call<'a>(
         F::CurrentDateTime | F::CurrentDate | F::CurrentTime | F::ImplicitTimezone => Ok(single(call.current())),
         F::DateTime => call.date_time().map(optional),
         F::ParseIetfDate => call.parse_ietf_date().map(optional),
+        F::ParseDateTime => call.parse_date_time().map(optional),
         F::AdjustDateTimeToTimezone | F::AdjustDateToTimezone | F::AdjustTimeToTimezone => call.adjust().map(optional),
         F::YearFromDateTime
         | F::MonthFromDateTime

@@ -1,11 +1,11 @@
 //! Functions on numbers (§4.4 and §4.5).
 
 use super::arguments::Call;
-use crate::library::arithmetic::overflow;
+use crate::library::big::{BigNumber, Direction};
 use crate::library::number::round_double;
-use crate::library::{Atomic, Function, Outcome};
+use crate::library::{Atomic, AtomicType, Function, Outcome};
+use num_traits::ToPrimitive;
 use rust_decimal::Decimal;
-use rust_decimal::prelude::ToPrimitive;
 use std::cmp::Ordering;
 
 /// Cost of rounding a double by its decimal digits.
@@ -66,6 +66,20 @@ impl Rounding {
     }
 }
 
+/// One of the rounding functions, or `abs`, for an integer or a decimal of any length.
+fn rounded_exactly<'a>(function: Function, value: &Atomic<'_>, precision: i64) -> Outcome<Atomic<'a>> {
+    let number = BigNumber::of(value);
+    let result = match function {
+        Function::Abs if number.is_negative() => number.negated(),
+        Function::Abs => number,
+        Function::Ceiling => number.rounded(0, Direction::Ceiling),
+        Function::Floor => number.rounded(0, Direction::Floor),
+        Function::Round => number.rounded(precision, Direction::HalfUp),
+        _ => number.rounded(precision, Direction::HalfToEven),
+    };
+    if value.atomic_type() == AtomicType::Integer { result.into_integer() } else { result.into_decimal() }
+}
+
 impl<'a> Call<'a, '_, '_> {
     pub(super) fn number(&mut self) -> Outcome<Atomic<'a>> {
         Ok(Atomic::Double(self.value(0, "the argument of number()")?.map_or(f64::NAN, |value| value.to_number())))
@@ -78,20 +92,29 @@ impl<'a> Call<'a, '_, '_> {
         let Some(value) = value else { return Ok(None) };
         let function = self.function;
         let rounding = Rounding { precision, is_to_even: function == Function::RoundHalfToEven };
-        Ok(Some(match value {
-            Atomic::Integer(value) if function == Function::Abs => {
-                Atomic::Integer(value.checked_abs().ok_or_else(overflow)?)
-            }
-            Atomic::Integer(value) if precision >= 0 => Atomic::Integer(value),
+        let small = match value {
+            Atomic::Integer(value) if function == Function::Abs => value.checked_abs().map(Atomic::Integer),
+            Atomic::Integer(value) if precision >= 0 => Some(Atomic::Integer(value)),
             Atomic::Integer(value) => {
-                Atomic::Integer(rounding.decimal(value.into()).and_then(|value| value.to_i64()).ok_or_else(overflow)?)
+                rounding.decimal(value.into()).and_then(|value| value.to_i64()).map(Atomic::Integer)
             }
-            Atomic::Decimal(value) => Atomic::Decimal(match function {
-                Function::Abs => value.abs(),
-                Function::Ceiling => value.ceil(),
-                Function::Floor => value.floor(),
-                _ => rounding.decimal(value).ok_or_else(overflow)?,
-            }),
+            Atomic::Decimal(value) => match function {
+                Function::Abs => Some(value.abs()),
+                Function::Ceiling => Some(value.ceil()),
+                Function::Floor => Some(value.floor()),
+                _ => rounding.decimal(value),
+            }
+            .map(Atomic::Decimal),
+            _ => None,
+        };
+        if small.is_some() {
+            return Ok(small);
+        }
+        Ok(Some(match value {
+            _ if value.atomic_type().is_subtype_of(AtomicType::Decimal) => {
+                self.meter().charge(precision.unsigned_abs())?;
+                rounded_exactly(function, &value, precision)?
+            }
             _ if precision != 0 => {
                 let double = value.to_double()?;
                 self.meter().charge(DIGITS_COST)?;

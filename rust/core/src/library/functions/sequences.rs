@@ -94,7 +94,9 @@ impl<'a> Call<'a, '_, '_> {
                 compared += 1;
                 *other_hash == hash && matches!(&distinct[*place], Item::Atomic(other) if is_same(other, &value))
             });
-            self.meter().charge(compared + if is_known { 0 } else { KEEPING })?;
+            // Big numbers that are equal as doubles have the same hash.
+            let each = if value.is_numeric() { 1 + value.read_bytes() as u64 / 16 } else { 1 };
+            self.meter().charge(compared * each + if is_known { 0 } else { KEEPING })?;
             if !is_known {
                 known.insert_unique(hash, (hash, distinct.len()), |(hash, _)| *hash);
                 distinct.push(Item::Atomic(value));
@@ -109,6 +111,9 @@ impl<'a> Call<'a, '_, '_> {
         };
         let mut found = Sequence::new();
         for at in 0..self.items(0).len() {
+            if wanted.is_numeric() {
+                self.meter().charge(wanted.read_bytes() as u64 / 16)?;
+            }
             if is_equal(&self.value_at(0, at)?, &wanted) {
                 self.meter().charge(KEEPING)?;
                 found.push(Item::Atomic(Atomic::Integer(at as i64 + 1)));

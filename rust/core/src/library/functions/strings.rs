@@ -9,6 +9,9 @@ use std::fmt::Write;
 use std::ops::Range;
 use unicode_normalization::UnicodeNormalization;
 
+/// The most characters of the description of an error: each subscription's dead letter has a copy.
+const DESCRIPTION_CHARACTERS: usize = 1000;
+
 impl<'a> Call<'a, '_, '_> {
     /// A part of a text, charged if it has to be copied.
     pub(super) fn slice(&mut self, text: &Text<'a>, range: Range<usize>) -> Outcome<Text<'a>> {
@@ -213,6 +216,12 @@ impl<'a> Call<'a, '_, '_> {
         }
         let description = self.text_or(1, "error() was called")?;
         self.meter().charge_made(description.len())?;
-        Ok(Failure::dynamic("FOER0000", description.as_str()))
+        let message = match description.char_indices().nth(DESCRIPTION_CHARACTERS) {
+            Some((end, _)) => {
+                format!("{}… ({} more characters)", &description[..end], description[end..].chars().count())
+            }
+            None => description.as_str().to_owned(),
+        };
+        Ok(Failure::dynamic("FOER0000", message))
     }
 }

@@ -10,8 +10,12 @@ use std::cell::RefCell;
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The bytes of all caches together. A thread that passes its share drops all its patterns: compiling again is cheap.
+/// The bytes of all caches together. A thread that passes its share drops its patterns: compiling again is cheap.
 const MOST_BYTES: usize = 16 << 20;
+/// The bytes of the patterns that one meter pays for only once. Further patterns are charged at every call.
+const PAID_BYTES: usize = 1 << 20;
+/// Cost of finding a compiled pattern and beginning a search.
+const CALL: u64 = 8;
 
 /// How many threads have a cache.
 static CACHES: AtomicUsize = AtomicUsize::new(0);
@@ -20,6 +24,8 @@ struct Entry {
     pattern: Box<str>,
     flags: Flags,
     program: Program,
+    hash: u64,
+    bytes: usize,
 }
 
 struct Cache {
@@ -46,32 +52,45 @@ thread_local! {
     static CACHE: RefCell<Cache> = RefCell::new(Cache::new());
 }
 
-/// Runs `work` with a compiled pattern. Compiling is charged at every call, so that no answer depends on the cache.
+/// Runs `work` with a compiled pattern.
+///
+/// Each meter is charged for compiling a pattern at its first call, whether or not the pattern is cached, so that no answer
+/// depends on the cache. The patterns that a meter has paid for stay cached, and its later calls cost only the look-up.
 pub(super) fn with<T>(
     pattern: &str,
     flags: &str,
     meter: &mut Meter,
     work: impl FnOnce(&Program, &mut Scratch, &mut Meter) -> Outcome<T>,
 ) -> Outcome<T> {
-    meter.charge((4 * pattern.len() + flags.len()) as u64)?;
+    meter.charge(CALL + (pattern.len() / 32 + flags.len()) as u64)?;
     let key = (pattern, Flags::parse(flags)?);
     CACHE.with_borrow_mut(|Cache { entries, bytes, state, scratch }| {
-        if bytes.saturating_mul(CACHES.load(Ordering::Relaxed)) > MOST_BYTES {
-            entries.clear();
-            *bytes = 0;
-        }
         let hash = state.hash_one(key);
+        let is_paid = meter.patterns.contains(&hash);
+        if !is_paid {
+            meter.charge(4 * pattern.len() as u64)?;
+            if bytes.saturating_sub(meter.pattern_bytes).saturating_mul(CACHES.load(Ordering::Relaxed)) > MOST_BYTES {
+                entries.retain(|entry| meter.patterns.contains(&entry.hash));
+                *bytes = entries.iter().map(|entry| entry.bytes).sum();
+            }
+        }
         let entry = match entries.find_entry(hash, |entry| (&*entry.pattern, entry.flags) == key) {
             Ok(found) => found.into_mut(),
             Err(absent) => {
                 let program = Program::compile(Pattern::parse(pattern, flags)?);
-                *bytes += size_of::<Entry>() + pattern.len() + program.heap_bytes();
-                let entry = Box::new(Entry { pattern: pattern.into(), flags: key.1, program });
-                let rehash = |entry: &Entry| state.hash_one((&*entry.pattern, entry.flags));
-                absent.into_table().insert_unique(hash, entry, |entry| rehash(entry)).into_mut()
+                let own = size_of::<Entry>() + pattern.len() + program.heap_bytes();
+                *bytes += own;
+                let entry = Box::new(Entry { pattern: pattern.into(), flags: key.1, program, hash, bytes: own });
+                absent.into_table().insert_unique(hash, entry, |entry| entry.hash).into_mut()
             }
         };
-        meter.charge(entry.program.instructions.len() as u64)?;
+        if !is_paid {
+            meter.charge(entry.program.instructions.len() as u64)?;
+            if meter.pattern_bytes + entry.bytes <= PAID_BYTES {
+                meter.pattern_bytes += entry.bytes;
+                meter.patterns.insert(hash);
+            }
+        }
         let outcome = work(&entry.program, scratch, meter);
         scratch.shrink();
         outcome
@@ -102,5 +121,22 @@ mod tests {
         }
         assert!(CACHE.with_borrow(|cache| cache.entries.len()) < 40_000);
         assert_eq!(cost(7), uncached);
+    }
+
+    #[test]
+    fn a_meter_pays_once_for_compiling_but_not_for_any_number_of_patterns() {
+        let mut meter = Meter::new(u64::MAX);
+        let mut cost = |pattern: &str| {
+            let before = meter.cost;
+            assert_eq!(matches("word", pattern, "", &mut meter), Ok(false));
+            meter.cost - before
+        };
+        assert!(cost("^x[a-z]{2,256}") > 500);
+        assert!(cost("^x[a-z]{2,256}") < 20);
+        let large: Vec<String> = (0..40).map(|number| format!("^x{number}[a-z]{{9000}}")).collect();
+        for _ in 0..2 {
+            assert!(large.iter().map(|pattern| cost(pattern)).sum::<u64>() > 25 * 9000);
+        }
+        assert!(cost("^x[a-z]{2,256}") < 20);
     }
 }

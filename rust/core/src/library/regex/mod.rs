@@ -3,7 +3,7 @@
 //! A pattern is parsed ([`syntax`]), compiled to a Thompson NFA over characters ([`program`]) and run by a Pike VM
 //! ([`search`]), in time linear in the text. Instructions test whole characters, so a class such as `\w` is one
 //! instruction: a usual pattern compiles in microseconds to less than a kilobyte, which matters when many thousands take
-//! turns. The VM counts its steps, so the cost of a call is exact and the same whether or not the pattern is cached.
+//! turns. The VM counts its steps, so the cost of a search is exact. No cost depends on what is cached.
 
 mod cache;
 mod case;

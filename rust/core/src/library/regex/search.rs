@@ -71,8 +71,9 @@ impl<'s> Search<'s> {
         scratch: &'s mut Scratch,
         meter: &'s mut Meter,
     ) -> Outcome<Search<'s>> {
-        // The most memory that the threads may take.
-        meter.charge(slots as u64 * program.instructions.len() as u64)?;
+        // The most memory that the threads may take, unless it is kept between searches anyway.
+        let most_slots = slots as u64 * program.instructions.len() as u64;
+        meter.charge(if most_slots > KEPT_SLOTS as u64 { most_slots } else { slots as u64 })?;
         let scan = program.prefilter.as_ref().map(|prefilter| prefilter.scan(text, meter)).transpose()?.flatten();
         scratch.reached.resize(scratch.reached.len().max(program.instructions.len()), 0);
         scratch.slots.resize(slots, UNSET);

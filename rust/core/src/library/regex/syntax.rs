@@ -3,7 +3,7 @@
 use super::class::{Class, Property};
 use crate::library::failure::quoted;
 use crate::library::text::SPACES;
-use crate::library::{Failure, Outcome};
+use crate::library::{Failure, Outcome, Overflow};
 
 /// The most instructions of a pattern, in which counted repetitions are written out.
 const MOST_INSTRUCTIONS: usize = 100_000;
@@ -118,6 +118,7 @@ impl Pattern {
         let too_large = || {
             let limit = format!("more than {MOST_INSTRUCTIONS} instructions with its repetitions written out");
             Failure::dynamic("FORX0002", format!("the pattern {} is too large: {limit}", quoted(pattern)))
+                .caused_by(Overflow::Pattern)
         };
         if pattern.len() > 4 * MOST_INSTRUCTIONS {
             return Err(too_large());
@@ -238,7 +239,11 @@ impl Parser<'_> {
     }
 
     fn check_depth(&self, depth: usize) -> Outcome<()> {
-        if depth > MOST_DEPTH { Err(self.error(&format!("more than {MOST_DEPTH} levels of nesting"))) } else { Ok(()) }
+        if depth > MOST_DEPTH {
+            Err(self.error(&format!("more than {MOST_DEPTH} levels of nesting")).caused_by(Overflow::Pattern))
+        } else {
+            Ok(())
+        }
     }
 
     fn group(&mut self, depth: usize) -> Outcome<Node> {

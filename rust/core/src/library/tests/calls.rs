@@ -50,7 +50,7 @@ fn examples() {
         (Round, &["double:35.425", "integer:2"], "35.42"),
         (Round, &["double:-0.125", "integer:2"], "-0.12"),
         (Round, &["double:-0.001", "integer:2"], "-0"),
-        (Round, &["integer:9223372036854775807", "integer:-1"], "FOAR0002"),
+        (Round, &["integer:9223372036854775807", "integer:-1"], "9223372036854775810"),
         (RoundHalfToEven, &["integer:2500", "integer:-3"], "2000"),
         (RoundHalfToEven, &["float:150.015", "integer:2"], "150.01"),
         (CurrentDateTime, &[], "1969-12-31T23:59:59.999999Z"),
@@ -68,7 +68,10 @@ fn examples() {
     }
     let tenth = arithmetic(ArithmeticOp::Multiply, &atom(AtomicType::DayTimeDuration, "PT10S"), &Atomic::Float(0.1));
     assert_eq!(tenth.unwrap().to_text().as_str(), "PT1.000000015S");
-    assert_eq!(cast(&Atomic::Double(99e100), AtomicType::Integer).unwrap_err().code(), Some("FOCA0003"));
+    let long = cast(&Atomic::Double(1e30), AtomicType::Integer).unwrap();
+    assert_eq!(long.to_text().as_str(), "1000000000000000019884624838656");
+    let too_long = Atomic::String("9".repeat(1001).into());
+    assert_eq!(cast(&too_long, AtomicType::Integer).unwrap_err().code(), Some("FOCA0003"));
 }
 
 #[test]

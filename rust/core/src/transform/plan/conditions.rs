@@ -26,6 +26,7 @@ impl Constant {
             Literal::String(text) => return Constant::String(text.clone()),
             Literal::Integer(value) => *value as f64,
             Literal::Decimal(value) => decimal_to_double(*value),
+            Literal::Big(text) => text.parse().unwrap_or(f64::NAN),
             Literal::Double(value) => value.0,
         };
         Constant::Number(Double(number + 0.0))

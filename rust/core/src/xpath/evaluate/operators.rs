@@ -5,16 +5,26 @@ use super::{Context, Evaluation};
 use crate::library::key::{self, KeyKind};
 use crate::library::{self, ArithmeticOp, Atomic, AtomicType, Failure, Item, KEEPING, Outcome, Sequence, compare};
 use crate::xpath::ast::{CompareOp, ExprId, Type};
+use std::cmp::Ordering;
 
 fn several(what: &str, count: usize) -> Failure {
     Failure::dynamic("XPTY0004", format!("{what} is one item, not {count}"))
 }
 
-fn text_bytes(value: &Atomic<'_>) -> usize {
-    value.as_text().map_or(0, str::len)
-}
-
 impl<'d> Evaluation<'_, 'd> {
+    /// The failure of an operation. An overflow is a limit of this implementation, not a fault of the value, so it does
+    /// not make a condition unknown: it ends the evaluation of a filter, as the cost limit does.
+    #[cold]
+    pub(super) fn failed(&mut self, failure: Failure) -> Failure {
+        match failure.as_overflow() {
+            Some(overflow) if !self.is_strict => {
+                self.evaluator.meter.overflow = Some(overflow);
+                Failure::CostLimit
+            }
+            _ => failure,
+        }
+    }
+
     /// The atomised value of an expression that gives one item or none.
     #[inline]
     pub(super) fn one_atom(&mut self, expr: ExprId, context: Context, what: &str) -> Outcome<Option<Atomic<'d>>> {
@@ -23,7 +33,7 @@ impl<'d> Evaluation<'_, 'd> {
             [item] => self.atom(item)?,
             more => return Err(several(what, more.len())),
         };
-        self.charge(text_bytes(&value) as u64 / 16)?;
+        self.charge(value.as_text().map_or(0, str::len) as u64 / 16)?;
         Ok(Some(value))
     }
 
@@ -50,11 +60,14 @@ impl<'d> Evaluation<'_, 'd> {
             for b in right.iter() {
                 let b = self.atom(b)?;
                 // Texts are compared as far as the shorter one goes, and all of a text is read for its number.
-                let (x, y) = (text_bytes(&a), text_bytes(&b));
+                let (x, y) = (a.read_bytes(), b.read_bytes());
                 self.charge_text(if a.as_text().is_some() && b.as_text().is_some() { x.min(y) } else { x + y })?;
                 match compare::general(op, &a, &b) {
                     Ok(false) => {}
                     Ok(true) => return Ok(true),
+                    Err(failure) if failure.as_overflow().is_some() && !self.is_strict => {
+                        return Err(self.failed(failure));
+                    }
                     failed => {
                         self.charge(FAILING)?;
                         holds = holds.and(failed);
@@ -102,27 +115,36 @@ impl<'d> Evaluation<'_, 'd> {
     ) -> Outcome<Option<Atomic<'d>>> {
         let a = self.one_atom(a, context, "an operand of arithmetic")?;
         let b = self.one_atom(b, context, "an operand of arithmetic")?;
-        a.zip(b).map(|(a, b)| library::arithmetic(op, &a, &b)).transpose()
+        a.zip(b).map(|(a, b)| library::arithmetic(op, &a, &b)).transpose().map_err(|failure| self.failed(failure))
     }
 
     pub(super) fn range(&mut self, a: ExprId, b: ExprId, context: Context) -> Outcome<Sequence<'d>> {
         let mut end = |expr| {
             let value = match self.one_atom(expr, context, "an end of a range")? {
-                Some(untyped @ Atomic::Untyped(_)) => library::cast(&untyped, AtomicType::Integer)?,
+                Some(untyped @ Atomic::Untyped(_)) => {
+                    library::cast(&untyped, AtomicType::Integer).map_err(|failure| self.failed(failure))?
+                }
                 Some(value) => value,
                 None => return Ok(None),
             };
-            let Atomic::Integer(value) = value else {
+            if value.atomic_type() != AtomicType::Integer {
                 let message = format!("an end of a range is an xs:integer, not {}", value.type_name());
                 return Err(Failure::dynamic("XPTY0004", message));
-            };
+            }
             Ok(Some(value))
         };
-        let Some((from, to)) = end(a)?.zip(end(b)?).filter(|(from, to)| from <= to) else {
-            return Ok(Sequence::new());
-        };
-        self.charge(to.abs_diff(from).saturating_add(1).saturating_mul(KEEPING))?;
-        Ok((from..=to).map(|value| Item::Atomic(Atomic::Integer(value))).collect())
+        let is_ascending = |(from, to): &_| compare::numeric_order(from, to).is_some_and(Ordering::is_le);
+        let Some((from, to)) = end(a)?.zip(end(b)?).filter(is_ascending) else { return Ok(Sequence::new()) };
+        if let (&Atomic::Integer(from), &Atomic::Integer(to)) = (&from, &to) {
+            self.charge(to.abs_diff(from).saturating_add(1).saturating_mul(KEEPING))?;
+            return Ok((from..=to).map(|value| Item::Atomic(Atomic::Integer(value))).collect());
+        }
+        let distance = library::arithmetic(ArithmeticOp::Subtract, &to, &from);
+        let distance = distance.ok().and_then(|distance| distance.as_position()).unwrap_or(i64::MAX);
+        let each = KEEPING + from.read_bytes().max(to.read_bytes()) as u64 / 16;
+        self.charge((distance as u64 + 1).saturating_mul(each))?;
+        let member = |step| library::arithmetic(ArithmeticOp::Add, &from, &Atomic::Integer(step)).map(Item::Atomic);
+        (0..=distance).map(member).collect()
     }
 
     pub(super) fn cast(
@@ -133,7 +155,13 @@ impl<'d> Evaluation<'_, 'd> {
         context: Context,
     ) -> Outcome<Option<Atomic<'d>>> {
         match self.one_atom(expr, context, "the argument of a cast")? {
-            Some(value) => library::cast(&value, to).map(Some),
+            Some(value) => {
+                let value = library::cast(&value, to).map_err(|failure| self.failed(failure))?;
+                if let Atomic::BigInteger(_) | Atomic::BigDecimal(_) = value {
+                    self.charge_text(value.read_bytes())?;
+                }
+                Ok(Some(value))
+            }
             None if is_optional => Ok(None),
             None => Err(several("the argument of a cast", 0)),
         }
@@ -150,8 +178,15 @@ impl<'d> Evaluation<'_, 'd> {
             [] => Ok(is_optional),
             [item] => {
                 let value = self.atom(item)?;
-                self.charge_text(text_bytes(&value))?;
-                Ok(library::cast(&value, to).is_ok())
+                self.charge_text(value.read_bytes())?;
+                match library::cast(&value, to) {
+                    Ok(value @ (Atomic::BigInteger(_) | Atomic::BigDecimal(_))) => {
+                        self.charge_text(value.read_bytes()).map(|()| true)
+                    }
+                    // `false` would call a valid value invalid.
+                    Err(failure) if failure.as_overflow().is_some() => Err(self.failed(failure)),
+                    cast => Ok(cast.is_ok()),
+                }
             }
             _ => Ok(false),
         }
@@ -176,7 +211,17 @@ impl<'d> Evaluation<'_, 'd> {
             },
         };
         let value = self.atom(&item)?;
-        self.charge_text(text_bytes(&value))?;
-        Ok(key::of_value(&value, kind, is_general))
+        self.charge_text(value.read_bytes())?;
+        let key = key::of_value(&value, kind, is_general);
+        if key.is_nan()
+            && is_general
+            && matches!(value, Atomic::Untyped(_))
+            && !kind.atomic_type().is_numeric()
+            && let Err(failure) = library::cast(&value, kind.atomic_type())
+            && failure.as_overflow().is_some()
+        {
+            return Err(self.failed(failure));
+        }
+        Ok(key)
     }
 }

@@ -228,7 +228,7 @@ impl<'d> Evaluation<'_, 'd> {
         }
         match function {
             Function::Lang | Function::Id => self.look_around(function, &values, context),
-            _ => library::call(function, &mut values, &mut self.environment()),
+            _ => library::call(function, &mut values, &mut self.environment()).map_err(|failure| self.failed(failure)),
         }
     }
 
