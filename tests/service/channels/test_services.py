@@ -124,6 +124,19 @@ def test_no_notification_of_a_large_digest_lies_beyond_the_limit(vendor, service
     assert re.findall(r"example.org/(\d+)/view", visible) == [str(number) for number in range(100)]
 
 
+@pytest.mark.parametrize("options", ["", "?format=html"])
+def test_a_matrix_event_stays_within_64_kib(vendor, options):
+    session = {"access_token": "token", "user_id": "@u:example.org", "room_id": "!room:example.org"}
+    vendor.respond = lambda texts: (200, session, {})
+    channel = Channel("c", ChannelSettings(url=f"matrix://token@matrix.example.org/!room:example.org{options}"))
+    for text in ("Stay inside.", SENTENCES["emoji"] * 2500):
+        assert list(deliver(channel, [Item("Storm", text)]))
+        (event,) = (texts for texts in vendor.requests if "m.text" in texts)
+        vendor.requests.clear()
+        assert text[:1000] in "".join(event)
+        assert utf8("".join(event)) < 65_536
+
+
 def test_a_service_that_counts_characters_gets_as_much_hindi_as_english(vendor):
     text = (SENTENCES["Hindi"] * 60).strip()
     assert list(deliver(Channel("c", ChannelSettings(url=DISCORD)), [Item("बाढ़", text)]))

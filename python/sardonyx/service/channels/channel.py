@@ -173,7 +173,7 @@ class Channel:
             except Exception as error:  # noqa: BLE001  plugins raise anything, and quote the URL
                 raise SettingsError(self._redacted(str(error))) from None
         if plugin is None:
-            raise SettingsError("Apprise knows no service with such a URL")
+            raise SettingsError("Apprise knows no service with such a URL, or lacks a package that the service needs")
         if recipient is not None:
             # Plugins warn of an invalid target, drop it, and then send to a default one.
             if dropped := [text for text in report.warnings if target in text]:

@@ -31,8 +31,7 @@ class Rendering:
         self._traits = traits = traits_of(str(plugin.service_name))
         self._format: str = plugin.resolve_format("text")
         self._counts_utf16 = traits.counts_utf16 and message_bytes is None
-        self._chosen_size = message_bytes or (_MAIL_BYTES if is_smtp else traits.size)
-        size: int = self._chosen_size or plugin.body_maxlen
+        size: int = message_bytes or (_MAIL_BYTES if is_smtp else traits.size) or plugin.body_maxlen
         self.size = min(size, traits.cut_at or size)
         """The size of title and body together, in the service's unit."""
         self._title_size: int = 4 * plugin.title_maxlen if is_smtp else max(plugin.title_maxlen, 0)
@@ -64,12 +63,14 @@ class Rendering:
         """Whether the service gets all of a message."""
         if len(title) + len(body) > self.size:  # preparing a long text takes time, and does not shrink it
             return False
-        # An empty body is an error to Apprise.
-        for call in self._plugin._build_send_calls(**self.arguments(title, body or ".")):
-            # During the preparation, Matrix lowers `body_maxlen` according to the text.
-            size = min(self.size, self._chosen_size or self._plugin.body_maxlen)
+        arguments = self.arguments(title, body or ".")  # an empty body is an error to Apprise
+        usual_maxlen = self._plugin.body_maxlen
+        for call in self._plugin._build_send_calls(**arguments):
+            # During the preparation, Matrix lowers `body_maxlen` to the characters of this body that fit an event.
+            if self._plugin.body_maxlen < min(usual_maxlen, len(arguments["body"].rstrip())):
+                return False
             heading = self._title_length(call["title"]) + _TITLE_MARKUP if call["title"] else 0
-            if heading + self._length(call["body"]) + self._added > size:
+            if heading + self._length(call["body"]) + self._added > self.size:
                 return False
             if self._traits.json_size and len(json.dumps(call["title"] + call["body"])) > self._traits.json_size:
                 return False
