@@ -191,6 +191,8 @@ class Story:
     """For each endpoint the number of the last notification that arrived there."""
     dead_letters: tuple[StoredLetter, ...]
     """What went wrong with it."""
+    shortened: tuple[str, ...] = ()
+    """Those of `notifications`, `attempts` and `dead_letters` that have only the first entries."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,9 +13,20 @@ from sardonyx.model import Subscription, parse_time
 from sardonyx.store import Delivery
 from sardonyx.store.records import StoredSubscription
 
+
+def _time(given: object) -> datetime:
+    try:
+        return parse_time(str(given))
+    except ValueError as error:
+        if str(error).endswith("of the years 1 to 9999"):
+            # The request is well-formed, so this is not a validation error.
+            raise InvalidFieldError(str(error)) from None
+        raise
+
+
 Number = Annotated[int, Field(ge=0, lt=2**63)]
 """A place in the store."""
-Time = Annotated[datetime, BeforeValidator(lambda given: parse_time(str(given)))]
+Time = Annotated[datetime, BeforeValidator(_time)]
 """A time in any of the forms that event times may have."""
 
 
@@ -216,6 +227,9 @@ class StoryState(Model):
     attempts: list[AttemptState] = Field(description="Their delivery attempts.")
     delivered_up_to: dict[str, Number] = Field(description="For each endpoint the last delivered notification.")
     dead_letters: list[LetterState] = Field(description="What went wrong.")
+    shortened: list[str] = Field(
+        default=[], description="Those of `notifications`, `attempts` and `dead_letters` that have only the first ones."
+    )
 
 
 class _Destination(Model):

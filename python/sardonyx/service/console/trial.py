@@ -325,8 +325,10 @@ class Trial:
             document = self._document(fields, text)
             number = int(fields.document) if fields.document.isdecimal() and not fields.pasted.strip() else UNSTORED
             try:
+                if (refusal := self._account.explanation_refusal(draft)) is not None:
+                    answer.cautions.insert(0, refusal.message)
                 # A join needs a document for each of its blocks.
-                if draft.query and draft.language != "xscl":
+                elif draft.query and draft.language != "xscl":
                     budget = self._account.owner.budget(len(text))
                     answer.explanation = alone(self._account, self._account.complete(draft), budget).explain(document)
                     answer.parts = essential(answer.explanation.parts)
