@@ -6,18 +6,21 @@ import signal
 import subprocess
 import sys
 import time
+from dataclasses import replace
+from datetime import timedelta
 from pathlib import Path
 
 import pyarrow.parquet as pq
 import pytest
 
 pytest.importorskip("pyspark")
+from pyspark.sql import functions as sf
 from spark_support import configured, drop
 from test_spark_remote import mount
 from tests.support.drivers.join_buckets import Oracle, counted, table_of
-from tests.support.generators.mixed_joins import SETTINGS, mixed_stream
+from tests.support.generators.mixed_joins import SETTINGS, START, mixed_stream
 
-from sardonyx import Subscription
+from sardonyx import Document, Subscription
 from sardonyx.cli.run import described
 from sardonyx.errors import SettingsError
 from sardonyx.generations import pin, publish_generation
@@ -112,6 +115,41 @@ def test_a_pipeline_continues_where_it_began_to_join(spark, tmp_path, caplog, mo
     assert [report.counts["documents"] for report in reports] == [2, 2]
     assert "1 dead letter (1 of joins)" in described(reports[1])
     assert "joins keep 2 units" in described(reports[1])
+
+
+@pytest.mark.parametrize("joins_on", [pytest.param("executors", marks=needs_spark_4), "driver"])
+def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path, joins_on):
+    def documents(name, second, stream="S"):
+        time = START + timedelta(seconds=second)
+        return [Document(f"{name}{n}", f"<{name}><k>{n}</k><c>c{n}</c></{name}>", stream, time) for n in range(20)]
+
+    def run():
+        each = match_each_batch(
+            tmp_path / "g", tmp_path / "state", lambda *_: None, payload="payload", document_id="document_id",
+            stream="stream", timestamp=sf.timestamp_micros("timestamp"), joins=SETTINGS, joins_on=joins_on,
+            write_joined=lambda joined, _: found.append(counted(row.asDict(True) for row in joined.collect())),
+        )  # fmt: skip
+        source = spark.readStream.schema("payload string, document_id string, stream string, timestamp long")
+        each.attach(source.parquet(str(tmp_path / "in"))).trigger(availableNow=True).start().awaitTermination()
+
+    queries = [f"S/order[{key}->a] JOIN{{a = b, 1 h}} S/ship[{key}->b]" for key in "kc"]
+    queries.append("SELECT <order>{$x/*}</order> FROM T/draft->x PUBLISH S")
+    orders, null = documents("order", 0), replace(documents("ship", 0)[0], document_id="null", timestamp=None)
+    ships = documents("ship", 2)
+    steps = [(1, orders), (2, orders + ships[:5]), (3, [null]), (3, documents("draft", 1, "T") + ships[5:])]
+    (tmp_path / "in").mkdir()
+    oracle, found, settings = Oracle(SETTINGS), [], STATE_STORE | {"spark.sql.shuffle.partitions": "2"}
+    for number, (count, batch) in enumerate(steps):
+        oracle.change([Subscription(query, query, "xscl") for query in queries[:count]])
+        publish_generation(oracle.broker, tmp_path / "g")
+        pq.write_table(table_of(batch), tmp_path / "in" / f"{number}.parquet")
+        with configured(spark, settings):
+            run()
+        if batch == [null]:
+            assert [row[:3] for row in found[number].elements()] == [("null", None, "timestamp")]
+        else:
+            assert found[number] == oracle.publish(batch)
+    assert [rows.total() for rows in found] == [0, 5, 1, 20 + 15 + 2 * 20]
 
 
 def test_the_choice_of_where_to_join_is_checked(spark, tmp_path):

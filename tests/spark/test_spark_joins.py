@@ -167,10 +167,11 @@ def test_a_mistake_in_the_settings_is_told_before_anything_runs(spark, tmp_path)
         )
 
 
-def test_documents_without_a_timestamp_have_arrived_or_say_it(spark):
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
+def test_a_null_among_timestamps_is_a_dead_letter_unless_the_document_says_it(spark, joins_on):
     documents = spark.createDataFrame(
         [
-            ("now", "<order/>", None, None),
+            ("null", "<order/>", None, None),
             ("says", "<order at='2020-01-01T00:00:00Z'/>", "S", None),
             ("silent", "<order/>", "S", None),
             ("broken", "<order", "S", None),
@@ -181,11 +182,12 @@ def test_documents_without_a_timestamp_have_arrived_or_say_it(spark):
     )
     settings = JoinSettings(timestamps={"S": "/order/@at"})
     query = "FROM //order->o JOIN{o = p, INF} //order->p"
-    rows = join(documents, [Subscription("j", query, "xscl")], joins=settings, **COLUMNS).collect()
+    rows = join(documents, [Subscription("j", query, "xscl")], joins=settings, joins_on=joins_on, **COLUMNS).collect()
     found = {tuple(row.document_ids) for row in rows if row.error is None}
-    names = ("now", "says", "given")
+    names = ("says", "given")
     assert found == {(one, other) for one in names for other in names if one != other}
     assert {(row.document_id, row.error.kind) for row in rows if row.error is not None} == {
+        ("null", "timestamp"),
         ("silent", "timestamp"),
         ("broken", "not_well_formed"),
         (None, "missing_document_id"),

@@ -6,14 +6,14 @@ use crate::index::Index;
 use crate::joins::{JoinState, WitnessRows, outcome_dict, outcome_tables};
 use crate::matches::ErrorTable;
 use arrow_array::cast::AsArray;
-use arrow_array::types::UInt8Type;
-use arrow_array::{Array, StringArray, UInt8Array};
+use arrow_array::types::{UInt8Type, UInt64Type};
+use arrow_array::{Array, ListArray, StringArray, UInt8Array, UInt64Array};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
-use pyo3::types::PyDict;
-use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Plan, Segment, route};
+use pyo3::types::{PyBytes, PyDict};
+use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Plan, Segment, Traced, carry, route};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -32,6 +32,11 @@ fn buffer(py: Python<'_>, bytes: Option<Vec<u8>>) -> PyResult<Option<Bound<'_, P
 
 fn segments_of(segments: &[Py<JoinSegment>]) -> Vec<Segment> {
     segments.iter().map(|segment| segment.get().0.clone()).collect()
+}
+
+/// Marks travel as little-endian words.
+fn marks_of(bytes: &[u8]) -> Vec<u64> {
+    bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
 }
 
 /// An immutable part of one bucket's state.
@@ -55,6 +60,10 @@ impl JoinSegment {
     #[getter]
     fn until_us(&self) -> i64 {
         self.0.until
+    }
+
+    fn has_any(&self, py: Python<'_>, marks: &[u8]) -> bool {
+        py.detach(|| self.0.has_any(&marks_of(marks)))
     }
 
     fn checksum(&self, py: Python<'_>) -> String {
@@ -98,10 +107,11 @@ impl JoinPlan {
     }
 
     #[getter]
-    fn restarted(&self) -> Vec<&str> {
-        self.plan.restarted.iter().map(|id| &**id).collect()
+    fn moved(&self) -> Vec<&str> {
+        self.plan.moved.iter().map(|id| &**id).collect()
     }
 
+    #[allow(clippy::too_many_arguments)] // they are Python's
     fn route<'py>(
         &self,
         py: Python<'py>,
@@ -110,6 +120,7 @@ impl JoinPlan {
         buckets: NonZeroU32,
         arrival_us: i64,
         parcel_bytes: usize,
+        undated: bool,
     ) -> PyResult<(usize, Vec<Vec<u8>>, Bound<'py, PyAny>)> {
         let mut taken = 0;
         let rows = table.0.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
@@ -120,6 +131,7 @@ impl JoinPlan {
                 &settings.session.settings(),
                 buckets.get(),
                 parcel_bytes,
+                undated,
                 messages.inspect(|_| taken += 1),
             );
             let ((parcels, refused), mut errors) = (routed.map_err(malformed)?, ErrorTable::default());
@@ -138,12 +150,14 @@ impl JoinPlan {
         number: u32,
         buckets: NonZeroU32,
         arrival_us: i64,
+        refuses_undated: bool,
         clock_us: Option<i64>,
         segments: Option<Vec<Py<JoinSegment>>>,
     ) -> PyResult<JoinBucket> {
         let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
         let (buckets, output_bytes) = (buckets.get(), self.output_bytes);
-        let batch = Batch { number, buckets, arrival: arrival_us, output_bytes, clock: clock_us, segments };
+        let batch =
+            Batch { number, buckets, arrival: arrival_us, output_bytes, clock: clock_us, segments, refuses_undated };
         let bucket = || Bucket::new(self.plan.clone(), settings.session.settings(), batch, parcels).map_err(malformed);
         Ok(JoinBucket(Some(work(py, bucket)?)))
     }
@@ -154,8 +168,23 @@ impl JoinPlan {
         segments: Vec<Py<JoinSegment>>,
         is_serial: bool,
         watermark_us: i64,
+        void: &[u8],
     ) -> PyResult<Option<Bound<'py, PyAny>>> {
-        buffer(py, work(py, || Ok(self.plan.merge(is_serial, watermark_us, &segments_of(&segments))))?)
+        buffer(py, work(py, || Ok(self.plan.merge(is_serial, watermark_us, &marks_of(void), &segments_of(&segments))))?)
+    }
+
+    fn carry<'py>(
+        &self,
+        py: Python<'py>,
+        settings: &JoinState,
+        segment: &JoinSegment,
+        moved: Vec<String>,
+        watermark_us: i64,
+        void: &[u8],
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        let settings = settings.session.settings();
+        let carried = || carry(&self.plan, settings, &moved, watermark_us, &marks_of(void), &segment.0);
+        buffer(py, work(py, || carried().map_err(malformed))?)
     }
 
     fn live_share(&self, py: Python<'_>, segment: &JoinSegment, is_serial: bool, watermark_us: i64) -> PyResult<f64> {
@@ -179,14 +208,29 @@ impl JoinBucket {
             let Some(chunk) = self.0.as_mut().ok_or_else(finished)?.next_chunk(most_bytes).map_err(malformed)? else {
                 return Ok(None);
             };
-            let tables = |outcome| outcome_tables(outcome, ErrorTable::default());
-            Ok(Some((StringArray::from_iter_values(chunk.ids), tables(chunk.unique)?, tables(chunk.repeated)?)))
+            let tables = |Traced { outcome, marks }| -> Result<_, Failed> {
+                let lists = marks.into_iter().map(|own| Some(own.into_iter().map(Some)));
+                let marks = ListArray::from_iter_primitive::<UInt64Type, _, _>(lists);
+                Ok((outcome_tables(outcome, ErrorTable::default())?, marks))
+            };
+            let outcomes = [("unique", tables(chunk.unique)?), ("repeated", tables(chunk.repeated)?)];
+            Ok(Some((
+                StringArray::from_iter_values(chunk.ids),
+                UInt64Array::from(chunk.marks),
+                chunk.undated,
+                outcomes,
+            )))
         })?;
-        let Some((ids, unique, repeated)) = chunk else { return Ok(None) };
+        let Some((ids, marks, undated, outcomes)) = chunk else { return Ok(None) };
         let dict = PyDict::new(py);
         dict.set_item("document_ids", to_pyarrow(py, &ids)?)?;
-        dict.set_item("unique", outcome_dict(py, unique.0, unique.1)?)?;
-        dict.set_item("repeated", outcome_dict(py, repeated.0, repeated.1)?)?;
+        dict.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
+        dict.set_item("undated", undated)?;
+        for (name, ((tables, repetitions), marks)) in outcomes {
+            let outcome = outcome_dict(py, tables, repetitions)?;
+            outcome.set_item("marks", marks.to_data().to_pyarrow(py)?)?;
+            dict.set_item(name, outcome)?;
+        }
         Ok(Some(dict))
     }
 
@@ -198,6 +242,8 @@ impl JoinBucket {
         dict.set_item("documents", summary.documents)?;
         dict.set_item("late_documents", summary.late)?;
         dict.set_item("repetitions", summary.repetitions)?;
+        let void: Vec<u8> = summary.void.into_iter().flat_map(u64::to_le_bytes).collect();
+        dict.set_item("void", PyBytes::new(py, &void))?;
         dict.set_item("units", summary.tuples)?;
         dict.set_item("loaded_units", summary.loaded)?;
         dict.set_item("hot_keys", summary.hot_keys)?;

@@ -3,6 +3,8 @@
 import json
 import time
 from collections import Counter, defaultdict
+from copy import deepcopy
+from dataclasses import replace
 from random import Random
 from types import SimpleNamespace
 
@@ -13,6 +15,7 @@ from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets import task as stages
+from sardonyx.spark.joins.buckets.results import repairs_left, void_marks
 from sardonyx.spark.joins.buckets.segments import BucketState
 
 
@@ -70,6 +73,7 @@ class Cluster:
         self.folder, self.buckets, self.limits = folder, buckets, limits or Limits()
         self.settings = {"cost_limit": self.limits.cost_limit, **settings.for_core()}
         self.stores, self.saved, self.random = defaultdict(MapState), None, Random(buckets)
+        self.due, self.was_dated, self.arrival_us = {}, False, None
         folder.mkdir(exist_ok=True)
 
     def change(self, subscriptions):
@@ -78,12 +82,33 @@ class Cluster:
         self.index = broker.index
         self.plan = _core.JoinPlan(self.index, self.saved, may_change=True)
         self.saved = self.plan.saved
+        if self.plan.moved:
+            self.due = self.due | {"moved": [*self.due.get("moved", ()), *self.plan.moved]}
+
+    def attempt(self, documents):
+        """Run a batch without committing it, and return the stores that it wrote. The next batch is its retry."""
+        committed, self.arrival_us = deepcopy((self.stores, self.due, self.was_dated)), time.time_ns() // 1000
+        arrival_us = self.arrival_us
+        self.publish(documents)
+        written, self.arrival_us = self.stores, arrival_us
+        self.stores, self.due, self.was_dated = committed
+        return written
+
+    def _repairing(self, task):
+        task = replace(task, void=SimpleNamespace(value=bytes.fromhex(self.due.get("void", ""))))
+        if "moved" not in self.due:
+            return task
+        labels = sorted(self.stores.keys() - {stages.SERIAL})
+        states = (BucketState(self.stores[label], self.folder / str(label)) for label in labels)
+        carried = [segment for state in states for segment in task.carry(state, self.due["moved"])]
+        return replace(task, carried=tuple(SimpleNamespace(value=segment) for segment in carried))
 
     def publish(self, documents, as_table=False):
         reference = SimpleNamespace(index=lambda: self.index, limits=self.limits.for_core(), unpacking={})
-        witnesses = WitnessTask(reference, self.settings, time.time_ns() // 1000)
-        plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved))
-        task = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan)
+        witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
+        plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
+        task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
+        task = task if as_table else self._repairing(task)
         table = table_of(documents).append_column("undated", pa.repeat(False, len(documents)))
         parts = table.to_batches(self.random.randint(len(documents) // 2, len(documents)) or 1)
         sent = [tuple(row.values()) for part in parts for batch in task.route([part]) for row in batch.to_pylist()]
@@ -96,8 +121,12 @@ class Cluster:
         self.largest_packet = max(map(len, [*(packet[2] for packet in sent), *found[stages.UNIQUE]]))
         self.reports = [json.loads(report) for report in found[stages.REPORT]]
         self.counts = sum((Counter(report.get("counts")) for report in self.reports), Counter())
+        self.due, void = repairs_left(self.due, self.reports), void_marks(self.reports)
+        self.was_dated |= any(report["has_dated"] for report in self.reports)
         unique, repeated = (
-            counted(row for rows in stages.unpack([pa.record_batch({"": found[kind]})]) for row in rows.to_pylist())
+            counted(
+                row for rows in stages.unpack([pa.record_batch({"": found[kind]})], void) for row in rows.to_pylist()
+            )
             for kind in (stages.UNIQUE, stages.REPEATED)
         )
         return unique + Counter(set(repeated))

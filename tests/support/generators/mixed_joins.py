@@ -1,5 +1,6 @@
 """Streams of joins: composite, multi-valued and hot keys, chains, late documents, changing subscriptions."""
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from random import Random
 
@@ -56,3 +57,26 @@ def mixed_stream(seed, batches, size):
             )
             documents += [recent[-1], *random.sample(recent[-15:], random.random() < 0.08)]
         yield [*FIXED, *(Subscription(name, JOINS[name], "xscl") for name in sorted(active))], documents
+
+
+READERS = {f"EU {name}": query.replace("/order", "EU/order") for name, query in JOINS.items() if name != "reader"}
+"""Joins that run in one task once `PUBLISHER` is there."""
+PUBLISHER = "SELECT <order>{$s/*}</order> FROM /ship->s[id->a] JOIN{a = b, 2 s} /bill[id->b] PUBLISH EU"
+CHANGING = (
+    JOINS | READERS | {f"{name}, published": f"{READERS[name]} PUBLISH other" for name in ("EU plain", "EU chain")}
+)
+
+
+def replayed_stream(seed, batches, size):
+    """As `mixed_stream`, with a publisher that comes and goes, and replays, some of them with other content."""
+    random, active, earlier = Random(seed), set(), []
+    for number, (_, documents) in enumerate(mixed_stream(seed, batches, size)):
+        if number == 0 or random.random() < 0.7:
+            active ^= set(random.sample(sorted(CHANGING), 8))
+        queries = {name: CHANGING[name] for name in sorted(active)} | ({"EU": PUBLISHER} if number % 5 >= 3 else {})
+        replays = [
+            replace(one, payload=random.choice(documents).payload) if random.random() < 0.3 else one
+            for one in random.sample(earlier, min(len(earlier), size // 2))
+        ]
+        earlier = [*earlier, *documents][-2 * size :]
+        yield [*FIXED, *(Subscription(name, query, "xscl") for name, query in queries.items())], documents + replays

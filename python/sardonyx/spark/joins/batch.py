@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import time
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as sf
 
@@ -29,8 +30,9 @@ from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
+from sardonyx.spark.joins.timestamps import EventTimes, is_absent, is_undated, undated_rows
 from sardonyx.spark.portability import to_arrow
-from sardonyx.system.storage import Location
+from sardonyx.system.storage import Location, open_folder
 
 __all__ = ["BatchJoins", "join", "only_of_joins"]
 
@@ -62,8 +64,9 @@ def join(
 
     `subscriptions` is anything that `sardonyx.spark.prepare` accepts. Filters and transformations among them match only
     documents that joins publish. `payload`, `document_id` and `stream` are those of a `Matcher`; `timestamp` is the
-    event time. If there is none, and `JoinSettings.timestamps` does not find one, it is the current time. Documents are
-    joined in the order of their timestamps, whatever their order in the DataFrame, so none is late. A `timestamp`
+    event time. Where it is absent or null, `JoinSettings.timestamps` finds the time in the streams that it names. Other
+    documents get the current time if the whole column is absent or null, and otherwise a `timestamp` error. Documents
+    are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late. A `timestamp`
     column without a zone is read in the session's time zone. `arrival` overrides the current time, also as
     `current-dateTime()` in results.
 
@@ -96,8 +99,10 @@ def join(
     try:
         rows = _errors(parts)
         order = ("timestamp_us", "stream", "document_id")
-        ordered = parts.where("witnesses IS NOT NULL").select(*order, "witnesses").orderBy(*order)
-        for chunk in _chunks(ordered.toLocalIterator()):
+        readable = parts.where("witnesses IS NOT NULL")
+        is_dated = timestamp is not None and not readable.where("timestamp IS NOT NULL").isEmpty()
+        for table in _chunks(readable.select(*order, "timestamp", "witnesses").orderBy(*order).toLocalIterator()):
+            chunk = witness_table(_only_dated(table, joins.timestamps, rows) if is_dated else table)
             rows += joined_rows(
                 engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids, arrival_us
             )
@@ -121,12 +126,19 @@ class BatchJoins:
         settings: JoinSettings,
         limits: Limits,
         notification_ids: IdRule | None = None,
+        *,
+        optional_timestamps: bool = False,
     ) -> None:
-        """`directory` holds the generations that batches are pinned to; the state goes below the `checkpoint`."""
+        """`directory` holds the generations that batches are pinned to; the state goes below the `checkpoint`.
+
+        With `optional_timestamps`, a null timestamp always means the current time, as for a `Broker`.
+        """
         self._settings = settings.for_core()
         self._limits = limits
         self._ids = NotificationIds(notification_ids)
         self._durable = DurableJoins(directory, checkpoint, settings, limits)
+        self._times = EventTimes(open_folder(checkpoint, "checkpoint"), self._settings["lateness_us"])
+        self._optional_timestamps = optional_timestamps
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
 
@@ -142,6 +154,13 @@ class BatchJoins:
             witnesses = to_arrow(parts.where("witnesses IS NOT NULL"))
         finally:
             parts.unpersist()
+        declared, has_dated, has_undated = self._settings["timestamps"], False, False
+        if not self._optional_timestamps:
+            has_dated = witnesses["timestamp"].null_count < len(witnesses)
+            has_undated = bool(pc.any(is_undated(witnesses, declared)).as_py())
+        if has_undated and (has_dated or (self._times.was_dated(batch_id) and not is_absent(batch, columns[3]))):
+            witnesses = _only_dated(witnesses, declared, rows)
+        self._times.note(batch_id, has_dated=has_dated, has_undated=has_undated)
         engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
         rows += joined_rows(
             engine.index, witnesses["document_id"].combine_chunks(), said, self._ids, said["arrival_us"]
@@ -151,9 +170,17 @@ class BatchJoins:
 
 
 def _witnesses(documents: DataFrame, task: WitnessTask) -> DataFrame:
-    """`document_id`, `stream` and the fields of `schemas.WITNESSES`, from `witness_columns`."""
+    """`document_id`, `stream`, `timestamp` and the fields of `schemas.WITNESSES`, from `witness_columns`."""
     parts = column_function(task)(*map(sf.col, documents.columns)).alias("parts")
-    return documents.select("document_id", "stream", parts).select("document_id", "stream", "parts.*")
+    kept = ("document_id", "stream", "timestamp")
+    return documents.select(*kept, parts).select(*kept, "parts.*")
+
+
+def _only_dated(witnesses: pa.Table, declared: Iterable[str] | None, rows: list[pa.RecordBatch]) -> pa.Table:
+    """The witnesses of the documents that have a timestamp. A dead letter for each other one is added to `rows`."""
+    lacks = is_undated(witnesses, declared)
+    rows.append(undated_rows(witnesses["document_id"].filter(lacks).combine_chunks()))
+    return witnesses.filter(pc.invert(lacks))
 
 
 def _errors(parts: DataFrame) -> list[pa.RecordBatch]:
@@ -167,6 +194,6 @@ def _errors(parts: DataFrame) -> list[pa.RecordBatch]:
 
 def _chunks(ordered: Iterator[Any]) -> Iterator[pa.Table]:
     while rows := list(islice(ordered, CHUNK_DOCUMENTS)):
-        columns = {name: [row[name] for row in rows] for name in ("document_id", "stream", "timestamp_us")}
+        columns = {name: [row[name] for row in rows] for name in ("document_id", "stream", "timestamp", "timestamp_us")}
         columns["witnesses"] = [bytes(row["witnesses"]) for row in rows]
-        yield witness_table(pa.table(columns))
+        yield pa.table(columns)

@@ -25,7 +25,10 @@ DERIVED_BYTES = 1024 * 1024
 def joined_rows(
     index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds, arrival_us: int | None
 ) -> Iterator[pa.RecordBatch]:
-    """What joins said of some documents, as rows of `ROWS`; documents that they made are matched on the way."""
+    """What joins said of some documents, as rows of `ROWS`.
+
+    The first batch has the notifications and the second the errors. The others come from matching derived documents.
+    """
     notifications, errors = pa.record_batch(said["notifications"]), pa.record_batch(said["errors"])
     ids = notifications.column("document_ids")
     # Every notification is of one document at least; offsets of a slice do not start at 0.

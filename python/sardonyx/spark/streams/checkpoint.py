@@ -21,6 +21,7 @@ from sardonyx.errors import GenerationError, JoinStateError, SettingsError
 from sardonyx.generations import pinned, pinned_batches
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.joins import JoinsOn, check_joins_on
+from sardonyx.spark.joins.buckets.moving import running_checkpoint
 from sardonyx.spark.joins.state import FOLDER, oldest_batch
 from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.locations import is_remote, uri_scheme
@@ -171,9 +172,7 @@ class Checkpoint:
         created_ms = self._recorded().get("created_ms")
         if created_ms is None or pinned_batches(self.folder):
             return False
-        key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
-        query = spark._jsparkSession.sharedState().activeStreamingQueries()[key]
-        offsets = HadoopPath(spark, query.resolvedCheckpointRoot()).read("offsets/0")
+        offsets = HadoopPath(spark, running_checkpoint(spark, query_id)).read("offsets/0")
         return offsets is not None and bool(json.loads(offsets.splitlines()[1])["batchTimestampMs"] >= created_ms)
 
     def _check(self, batch_id: int, query_id: str | None) -> str | None:

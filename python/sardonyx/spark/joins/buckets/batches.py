@@ -1,7 +1,11 @@
 """What a stream decides for the joins of each micro-batch, recorded before it runs so that a replay decides the same.
 
-sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets and arrival time of batch N
+sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets and arrival time of batch N, the
+                                 repairs of the state that are `due` before it, and those that it has `left`
 sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
+
+Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
+are dropped, in hexadecimal.
 """
 
 from __future__ import annotations
@@ -39,20 +43,27 @@ class BatchLog:
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
         if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return found
+            return {"due": {}} | found
         before = self._read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
                 raise self._unusable(f"batch-{batch_id - 1}.json")
             _LOG.warning("%s lacks earlier batches; continuing, as allow_state_loss asks", self._folder)
-        plan = before.get("plan")
+        plan, due = before.get("plan"), dict(before.get("left", {}))
         if before.get("content_hash") != generation.content_hash and (plan or generation.joins):
-            plan = self._next_plan(plan, generation, batch_id)
+            plan, moved = self._next_plan(plan, generation, batch_id)
+            if moved:
+                due["moved"] = sorted({*due.get("moved", ()), *moved})
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
-        record["arrival_us"] = time.time_ns() // 1000
+        record |= {"arrival_us": time.time_ns() // 1000, "due": due}
         self._folder.write_json(f"batch-{batch_id}.json", record)
         self._clean(batch_id)
         return record
+
+    def leave(self, batch_id: int, record: Mapping[str, Any], left: Mapping[str, Any]) -> None:
+        """Record the repairs that a batch leaves to the next one. Call it before Spark commits the batch."""
+        if left != record.get("left", {}):
+            self._folder.write_json(f"batch-{batch_id}.json", {**record, "left": left})
 
     def plan(self, name: str) -> bytes:
         """The saved plan that a record names."""
@@ -61,20 +72,16 @@ class BatchLog:
             raise self._unusable(name)
         return saved
 
-    def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> str:
+    def _next_plan(self, former: str | None, generation: Generation, batch_id: int) -> tuple[str, list[str]]:
+        """The name of the plan for a generation, and the joins that it moves to the serial bucket."""
         index = _core.Index.load(generation.path, verify=False)
         plan = _core.JoinPlan(index, None if former is None else self.plan(former), may_change=True, lost=batch_id)
-        for subscription_id in plan.restarted:
-            _LOG.warning(
-                "join %r starts again from empty state, in one task: a new join publishes a stream that it reads",
-                subscription_id,
-            )
         if new := [(name, reason) for name, reason in plan.serial if name not in self._serial]:
             _LOG.warning("joins that run in one task: %s; the first, %r, because %s", len(new), *new[0])
         self._serial = {name for name, _ in plan.serial}
         if (name := _plan_name(plan.saved)) != former:
             self._folder.write(name, plan.saved)
-        return name
+        return name, plan.moved
 
     def _read(self, batch_id: int) -> dict[str, Any] | None:
         try:

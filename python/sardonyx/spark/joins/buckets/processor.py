@@ -10,7 +10,7 @@ from pyspark import TaskContext
 from pyspark.sql.streaming.stateful_processor import StatefulProcessor, StatefulProcessorHandle
 
 from sardonyx.spark.column.slot import Slot
-from sardonyx.spark.joins.buckets.segments import BucketState, scratch_directory
+from sardonyx.spark.joins.buckets.segments import STATE_NAME, BucketState, scratch_directory
 
 __all__ = ["BucketProcessor"]
 
@@ -23,7 +23,7 @@ class BucketProcessor(StatefulProcessor):
 
     def init(self, handle: StatefulProcessorHandle) -> None:
         """Declare the state; its name and types are part of the checkpoint."""
-        self._store = handle.getMapState("sardonyx", "name string", "content binary")
+        self._store = handle.getMapState(STATE_NAME, "name string", "content binary")
 
     def handleInputRows(self, key: Any, rows: Iterator[pd.DataFrame], timerValues: Any) -> Iterator[pd.DataFrame]:  # noqa: N802, N803, ARG002
         """Join the packets of one bucket."""

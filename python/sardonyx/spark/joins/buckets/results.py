@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
+import numpy as np
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
 from sardonyx.spark.schemas import JOINED
 
-__all__ = ["bucket_count", "evaluate", "hot_key_warning"]
+__all__ = ["bucket_count", "evaluate", "hot_key_warning", "repairs_left", "void_marks"]
 
 DEFAULT_BUCKETS = 200
 
@@ -29,13 +31,27 @@ def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
         return packets.where(f"kind = {kind}").selectExpr("content")
 
     reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
-    rows = of_kind(UNIQUE).mapInArrow(unpack, JOINED)
+    valid_rows = partial(unpack, void=void_marks(reports))
+    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED)
     if any(report["has_repeated"] for report in reports):
-        repeated = of_kind(REPEATED).mapInArrow(unpack, JOINED).selectExpr("*", "error.kind")
+        repeated = of_kind(REPEATED).mapInArrow(valid_rows, JOINED).selectExpr("*", "error.kind")
         rows = rows.union(
             repeated.dropDuplicates(["document_id", "subscription_id", "notification_id", "kind"]).drop("kind")
         )
     return rows, reports
+
+
+def void_marks(reports: Sequence[Mapping[str, Any]]) -> bytes:
+    """The marks of the duplicates that one bucket has recognised, and that others may have joined."""
+    marks = np.frombuffer(bytes.fromhex("".join(report["void"] for report in reports)), "<u8")
+    return np.unique(marks).tobytes()
+
+
+def repairs_left(due: Mapping[str, Any], reports: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
+    """The repairs of the state that a batch leaves to the next. Without documents no bucket runs, and none is made."""
+    if not reports:
+        return due
+    return {"void": void.hex()} if (void := void_marks(reports)) else {}
 
 
 def hot_key_warning(reports: Sequence[Mapping[str, Any]], buckets: int) -> str | None:

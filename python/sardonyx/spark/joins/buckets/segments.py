@@ -12,7 +12,7 @@ import shutil
 import tempfile
 import uuid
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol, TypedDict
@@ -22,7 +22,10 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.errors import JoinStateError
 
-__all__ = ["BucketState", "byte_array", "scratch_directory"]
+__all__ = ["STATE_NAME", "BucketState", "byte_array", "scratch_directory"]
+
+STATE_NAME = "sardonyx"
+"""The name of the map in Spark's state store."""
 
 FORMAT = 1
 PIECE_BYTES = 2 * 1024 * 1024
@@ -87,16 +90,32 @@ class BucketState:
         """All segments, memory-mapped."""
         return [self._open(name) for name in self._entries]
 
+    def watermark_us(self, lateness_us: int) -> int:
+        """The watermark after the last batch."""
+        return _watermark(self.clock_us, lateness_us)
+
+    def discard(self, plan: _core.JoinPlan, is_serial: bool, void: bytes) -> None:
+        """Drop the units of duplicates that the last batch joined; `void` has their marks."""
+        for name in list(self._entries):
+            if (segment := self._open(name)).has_any(void):
+                since_us = self._entries.pop(name)["since_us"]
+                self._add(plan.merge([segment], is_serial, since_us, void), since_us)
+
+    def receive(self, segments: Iterable[bytes], lateness_us: int) -> None:
+        """Add segments that were carried over from other buckets."""
+        for content in segments:
+            self._add(pa.py_buffer(content), self.watermark_us(lateness_us))
+
     def commit(
         self, plan: _core.JoinPlan, is_serial: bool, summary: Mapping[str, Any], lateness_us: int
     ) -> dict[str, Any]:
         """Store what `JoinBucket.finish` gave, and compact; returns this bucket's part of `EachBatch.join_stats`."""
-        head, watermark = self._head, max(summary["clock_us"] - lateness_us, -(2**63))
+        head, watermark = self._head, _watermark(summary["clock_us"], lateness_us)
         self._entries = {name: entry for name, entry in self._entries.items() if entry["until_us"] >= watermark}
         sparse = self._sparse(plan, is_serial, watermark)
         self._add(summary["segment"], watermark)
         while names := sparse or self._similar():
-            merged, sparse = plan.merge([self._open(name) for name in names], is_serial, watermark), []
+            merged, sparse = plan.merge([self._open(name) for name in names], is_serial, watermark, b""), []
             for name in names:
                 del self._entries[name]
             self._add(merged, watermark)
@@ -111,7 +130,7 @@ class BucketState:
             "join_state_bytes": sum(entry["bytes"] for entry in self._entries.values()),
             "join_state_segments": len(self._entries),
         }
-        return {"watermark_us": watermark, "counts": counts}
+        return {"watermark_us": None if summary["clock_us"] is None else watermark, "counts": counts}
 
     def _sparse(self, plan: _core.JoinPlan, is_serial: bool, watermark: int) -> list[str]:
         """A segment that is mostly garbage and will not expire soon. Each batch samples two, in turn."""
@@ -187,6 +206,10 @@ class BucketState:
             for other in self._cache.parent.iterdir():
                 if other.stat().st_mtime < self._last_run - IDLE_S:
                     shutil.rmtree(other, ignore_errors=True)
+
+
+def _watermark(clock_us: int | None, lateness_us: int) -> int:
+    return -(2**63) if clock_us is None else max(clock_us - lateness_us, -(2**63))
 
 
 def _mapped(path: Path) -> pa.Buffer:

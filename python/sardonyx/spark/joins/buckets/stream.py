@@ -11,6 +11,8 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any
 
 import pyarrow as pa
 from pyspark import Broadcast
@@ -24,9 +26,11 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.batches import BatchLog
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
+from sardonyx.spark.joins.buckets.moving import carried_segments
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, repairs_left
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import witness_columns
+from sardonyx.spark.joins.timestamps import EventTimes, is_absent
 from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
 
@@ -55,7 +59,10 @@ class BucketJoins:
         core = {"cost_limit": limits.cost_limit, **settings.for_core()}
         _core.JoinState(**core)  # reports a mistake here, and not in a worker
         self._log = BatchLog(checkpoint, core, allow_state_loss)
+        self._times = EventTimes(checkpoint, core["lateness_us"])
+        self._has_column = False
         self._ids = ids
+        self._repairs: list[Broadcast[bytes]] = []
         self._slot = Slot()
         self._plan: tuple[str, Broadcast[bytes]] | None = None
         self._next_warning = time.monotonic()
@@ -68,7 +75,8 @@ class BucketJoins:
         from sardonyx.spark.joins.buckets.processor import BucketProcessor
 
         slot = self._slot = Slot()
-        self._plan = None
+        self._plan, self._repairs = None, []
+        self._has_column = not is_absent(documents, columns[3])
 
         def route(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             if (task := slot.value()) is not None:
@@ -96,16 +104,25 @@ class BucketJoins:
     ) -> tuple[DataFrame, DataFrame | None]:
         """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join."""
         spark, former, task = batch.sparkSession, self._plan, None
+        spent, self._repairs = self._repairs, []
         record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark))
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
             witnesses = WitnessTask(index.reference(), record["settings"], record["arrival_us"])
-            task = BucketTask(witnesses, record["buckets"], self._ids, *self._plan)
+            was_dated = self._has_column and self._times.was_dated(batch_id)
+            task = BucketTask(witnesses, record["buckets"], self._ids, *self._plan, was_dated)
+            task = self._with_repairs(spark, batch_id, task, record["due"])
         self._slot.fill(task)
         if former is not None and former is not self._plan:
-            former[1].destroy()
+            spent.append(former[1])
+        for broadcast in spent:
+            broadcast.destroy()
         joined, reports = evaluate(batch.selectExpr(f"{_KIND} AS kind", f"{_CONTENT} AS content"))
+        self._log.leave(batch_id, record, repairs_left(record["due"], reports))
+        if reports:
+            kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
+            self._times.note(batch_id, **kinds)
         counts: Counter[str] = Counter()
         for report in reports:
             counts.update(report["counts"])
@@ -117,6 +134,21 @@ class BucketJoins:
             _LOG.warning("batch %s: %s", batch_id, warning)
             self._next_warning = time.monotonic() + HOT_KEY_INTERVAL_S
         return batch.where(f"{_KIND} IS NULL").drop(_KIND, _CONTENT), None if task is None else joined
+
+    def _with_repairs(self, spark: SparkSession, batch_id: int, task: BucketTask, due: Mapping[str, Any]) -> BucketTask:
+        """The task, with what the buckets need to repair their state before they join; see `BatchLog`."""
+        if "void" in due:
+            self._repairs.append(void := spark.sparkContext.broadcast(bytes.fromhex(due["void"])))
+            task = replace(task, void=void)
+        if moved := due.get("moved"):
+            _LOG.warning(
+                "batch %s: moving the state of %s join(s), such as %r, through the driver into one task, because a new "
+                "join publishes a stream that they read",
+                batch_id, len(moved), moved[0],
+            )  # fmt: skip
+            task = replace(task, carried=carried_segments(spark, batch_id, task, moved))
+            self._repairs += task.carried
+        return task
 
 
 def _check(spark: SparkSession, is_new: bool) -> None:

@@ -2,6 +2,9 @@
 
 Everything between the stages, and after them, travels as a few large binary *packets*. So the JVM handles no row for
 each document, and a result that many subscriptions share is expanded only when it is read.
+
+Each joined row has the *marks* of the batch's documents that it depends on. `unpack` drops the rows with a *void* mark,
+which is that of a duplicate; see rust/core/src/join/buckets/marks.rs.
 """
 
 from __future__ import annotations
@@ -9,7 +12,7 @@ from __future__ import annotations
 import json
 import mmap
 import tempfile
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from itertools import count, groupby
@@ -17,25 +20,31 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark import Broadcast
 
 from sardonyx import _core
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.segments import BucketState, byte_array, scratch_directory
-from sardonyx.spark.joins.frames import FLAT, ROWS
+from sardonyx.spark.joins.frames import FLAT
 from sardonyx.spark.joins.rows import error_rows, joined_rows
+from sardonyx.spark.joins.timestamps import is_undated, undated_rows
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
 
-__all__ = ["PACKETS", "REPEATED", "REPORT", "UNIQUE", "BucketTask", "unpack"]
+__all__ = ["PACKETS", "REPEATED", "REPORT", "SERIAL", "UNIQUE", "BucketTask", "unpack"]
 
 PACKETS = "label int, kind int, content binary"
 """`label` stands for the bucket, see `labels`."""
 
-PARCEL, UNIQUE, REPEATED, REPORT = range(4)
-"""Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON."""
+SERIAL = -1
+"""The label of the serial bucket."""
+
+PARCEL, UNIQUE, REPEATED, REPORT, DATED, UNDATED = range(6)
+"""Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON; and
+without content, that the timestamp column has a value, and that a document has no timestamp."""
 
 PACKET_BYTES = (1024 if SPARK >= (4, 1) else 64) * 1024
 """Size at which a packet is sent. Older Sparks put 10,000 rows into one Arrow batch, whatever their size."""
@@ -50,6 +59,7 @@ Packet = tuple[int, int, bytes]
 
 _PLANS: dict[tuple[_core.Index, str | None], _core.JoinPlan] = {}
 _CACHED_PLANS = 2
+_MARKS = pa.field("marks", pa.list_(pa.uint64()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +72,12 @@ class BucketTask:
     plan_name: str | None = None
     saved_plan: Broadcast[bytes] | None = None
     """The plan of a stream. That of a table follows from the index alone."""
+    was_dated: bool = False
+    """Whether the timestamp column had a value in an earlier batch."""
+    void: Broadcast[bytes] | None = None
+    """The void marks of the last batch, whose units are still in the state."""
+    carried: tuple[Broadcast[bytes], ...] = ()
+    """Segments from `carry`, for the serial bucket."""
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
@@ -73,18 +89,31 @@ class BucketTask:
                 pending.update({label: bytearray() for label, _, _ in full})
                 yield _batch(full)
 
+        arrival_us, has_dated, has_undated = self.witnesses.arrival_us, False, False
         for documents, witnesses, errors in self.witnesses.portions(tuple(batch.columns) for batch in batches):
-            start, failures, arrival_us = 0, [errors], self.witnesses.arrival_us
-            while rest := witnesses.slice(start, ROUTED_DOCUMENTS):
-                taken, parcels, refused = plan.route(settings, rest, self.buckets, arrival_us, PACKET_BYTES)
-                start += taken
-                failures.append(refused)
-                for parcel, more in zip(pending.values(), parcels, strict=True):
-                    parcel.extend(more)
-                yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
-            for content in _pack(error_rows(documents.column("document_id"), rows) for rows in failures if rows):
-                yield _batch([(_SERIAL, UNIQUE, content)])
+            readable, failures = documents.select(["stream", "timestamp"]).take(witnesses["document"]), [errors]
+            lacks = is_undated(readable, self.witnesses.state["timestamps"])
+            has_dated |= readable["timestamp"].null_count < len(readable)
+            has_undated |= lacks.true_count > 0
+            others = witnesses.filter(pc.invert(lacks)) if lacks.true_count else witnesses
+            for undated, own in ((False, others), (True, witnesses.filter(lacks))):
+                start = 0
+                while rest := own.slice(start, ROUTED_DOCUMENTS):
+                    taken, parcels, refused = plan.route(
+                        settings, rest, self.buckets, arrival_us, PACKET_BYTES, undated
+                    )
+                    start += taken
+                    failures.append(refused)
+                    for parcel, more in zip(pending.values(), parcels, strict=True):
+                        parcel.extend(more)
+                    yield from flush(1 if sum(map(len, pending.values())) > OUTPUT_BYTES else PACKET_BYTES)
+            for content in _pack(_marked(error_rows(documents["document_id"], rows)) for rows in failures if rows):
+                yield _batch([(SERIAL, UNIQUE, content)])
         yield from flush(1)
+        if has_dated and not self.was_dated:
+            yield _batch([(label, DATED, b"") for label in pending])
+        if has_undated:
+            yield _batch([(SERIAL, UNDATED, b"")])
 
     def join_table(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 2 of a table, for packets that are sorted by label."""
@@ -94,25 +123,57 @@ class BucketTask:
 
     def join(self, label: int, packets: Iterable[Packet], state: BucketState | None) -> Iterator[Packet]:
         """Stage 2: join all packets of one bucket, with the `state` of a stream."""
-        parcels = yield from _gather(packets)
-        plan, index, number = self._plan(), self.witnesses.index.index(), labels(self.buckets).index(label)
-        if not len(parcels):
+        parcels, signs = yield from _gather(packets)
+        plan, number, lateness_us = self._plan(), labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
+        if not len(parcels) and DATED not in signs:  # otherwise all buckets run
             return
+        if state is not None and self.void is not None:
+            state.discard(plan, label == SERIAL, self.void.value)
+        if state is not None and label == SERIAL:
+            state.receive((segment.value for segment in self.carried), lateness_us)
         earlier = (None, None) if state is None else (state.clock_us, state.segments())
-        settings = _core.JoinState(**self.witnesses.state)
-        bucket = plan.bucket(settings, parcels, number, self.buckets, self.witnesses.arrival_us, *earlier)
+        settings, is_dated = _core.JoinState(**self.witnesses.state), self.was_dated or DATED in signs
+        bucket = plan.bucket(settings, parcels, number, self.buckets, self.witnesses.arrival_us, is_dated, *earlier)
         has_repeated = False
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
+            if chunk["undated"]:
+                letters = _marked(undated_rows(chunk["document_ids"].take(chunk["undated"])))
+                yield from ((label, UNIQUE, content) for content in _pack([letters]))
             for kind, said in ((UNIQUE, chunk["unique"]), (REPEATED, chunk["repeated"])):
                 if said["notifications"].num_rows or said["errors"].num_rows:
                     has_repeated |= kind == REPEATED
-                    rows = joined_rows(index, chunk["document_ids"], said, self.ids, self.witnesses.arrival_us)
-                    yield from ((label, kind, content) for content in _pack(rows))
+                    yield from ((label, kind, content) for content in _pack(self._rows(chunk, said)))
         summary = bucket.finish()
-        report = {name: summary[name] for name in ("units", "hot_keys")} | {"has_repeated": has_repeated}
+        report = {name: summary[name] for name in ("units", "hot_keys")} | {
+            "has_repeated": has_repeated,
+            "has_dated": DATED in signs,
+            "has_undated": UNDATED in signs,
+            "void": summary["void"].hex(),
+        }
         if state is not None:
-            report |= state.commit(plan, label == _SERIAL, summary, self.witnesses.state["lateness_us"])
+            report |= state.commit(plan, label == SERIAL, summary, lateness_us)
         yield label, REPORT, json.dumps(report).encode()
+
+    def carry(self, state: BucketState, moved: list[str]) -> Iterator[bytes]:
+        """What a hash bucket has of the joins that have `moved` to the serial bucket, as segments for that bucket."""
+        plan, settings = self._plan(), _core.JoinState(**self.witnesses.state)
+        watermark_us = state.watermark_us(self.witnesses.state["lateness_us"])
+        void = b"" if self.void is None else self.void.value
+        for segment in state.segments():
+            if (carried := plan.carry(settings, segment, moved, watermark_us, void)) is not None:
+                yield bytes(carried)
+
+    def _rows(self, chunk: Mapping[str, Any], said: Mapping[str, Any]) -> Iterator[pa.RecordBatch]:
+        """The rows of one outcome of a chunk, with their marks."""
+        index, arrival_us = self.witnesses.index.index(), self.witnesses.arrival_us
+        rows = joined_rows(index, chunk["document_ids"], said, self.ids, arrival_us)
+        yield _marked(notifications := next(rows), said["marks"])
+        of_errors = chunk["marks"].take(said["errors"]["document"])
+        yield _marked(next(rows), pa.ListArray.from_arrays(np.arange(len(of_errors) + 1, dtype=np.int32), of_errors))
+        for derived in filter(len, rows):  # a derived document has the id of its notification
+            yield _marked(
+                derived, said["marks"].take(pc.index_in(derived["document_id"], notifications["notification_id"]))
+            )
 
     def _plan(self) -> _core.JoinPlan:
         key = (self.witnesses.index.index(), self.plan_name)
@@ -125,17 +186,28 @@ class BucketTask:
         return plan
 
 
-def unpack(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-    """From the content of packets to rows of `schemas.JOINED`, in batches of bounded size."""
+def unpack(batches: Iterable[pa.RecordBatch], void: bytes) -> Iterator[pa.RecordBatch]:
+    """From the content of packets to rows of `schemas.JOINED`, in batches of bounded size; `void` marks are sorted."""
     reduce_task_overhead()
     for content in (content for batch in batches for content in batch.column(0)):
-        for rows in pa.ipc.open_stream(content.as_py()):
+        for marked in pa.ipc.open_stream(content.as_py()):
+            rows = (_without(marked, np.frombuffer(void, "<u8")) if void else marked).drop_columns(_MARKS.name)
             ends = np.concatenate([[0], np.cumsum(row_bytes(rows, "result").to_numpy())])
             for first, last in spans(ends, OUTPUT_BYTES):
                 yield from pa.Table.from_batches([rows.slice(first, last - first)]).cast(FLAT).to_batches()
 
 
-_SERIAL = -1
+def _marked(rows: pa.RecordBatch, marks: pa.Array | None = None) -> pa.RecordBatch:
+    return rows.append_column(_MARKS, pa.nulls(len(rows), _MARKS.type) if marks is None else marks.cast(_MARKS.type))
+
+
+def _without(rows: pa.RecordBatch, void: Any) -> pa.RecordBatch:
+    """The rows that have none of some sorted marks."""
+    marks = pc.list_flatten(rows[_MARKS.name]).to_numpy()
+    is_void = void.take(np.searchsorted(void, marks), mode="clip") == marks
+    is_kept = np.ones(len(rows), dtype=bool)
+    is_kept[pc.list_parent_indices(rows[_MARKS.name]).to_numpy()[is_void]] = False
+    return rows.filter(is_kept)
 
 
 @cache
@@ -153,7 +225,7 @@ def labels(buckets: int) -> list[int]:
         found.setdefault(_murmur3(label) % buckets, label)
         if len(found) == buckets:
             break
-    return [*(found[number] for number in range(buckets)), _SERIAL]
+    return [*(found[number] for number in range(buckets)), SERIAL]
 
 
 def _murmur3(value: int) -> int:
@@ -169,11 +241,14 @@ def _murmur3(value: int) -> int:
     return word - (word >> 31 << 32)
 
 
-def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, Any]:
-    """Return the parcels as one array of bytes, and pass other packets on."""
+def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array, set[int]]]:
+    """Return the parcels as one array of bytes, and which of `DATED` and `UNDATED` came; pass other packets on."""
     with tempfile.TemporaryFile(dir=scratch_directory()) as file:
-        parcels, size = [], 0
+        parcels, size, signs = [], 0, set()
         for packet in packets:
+            if packet[1] in (DATED, UNDATED):
+                signs.add(packet[1])
+                continue
             if packet[1] != PARCEL:
                 yield packet
                 continue
@@ -182,15 +257,15 @@ def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, Any]:
                 file.writelines(parcels)
                 parcels.clear()
         if size <= SPILL_BYTES:
-            return byte_array(b"".join(parcels))
+            return byte_array(b"".join(parcels)), signs
         file.flush()
-        return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+        return byte_array(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)), signs
 
 
 def _pack(batches: Iterable[pa.RecordBatch]) -> Iterator[bytes]:
     for batch in filter(len, batches):
         sink = pa.BufferOutputStream()
-        with pa.ipc.new_stream(sink, ROWS) as writer:
+        with pa.ipc.new_stream(sink, batch.schema) as writer:
             writer.write_batch(batch)
         yield bytes(sink.getvalue())
 

@@ -1,7 +1,9 @@
 //! One batch in one bucket. Nothing mutable outlives it, so a retried task gives the same again.
 
+use super::marks::Marks;
 use super::plan::Plan;
-use super::route::{CLOCK, COPIED, Entry, HOME, REPEATS, REPORTS};
+use super::record;
+use super::route::{CLOCK, COPIED, Entry, HOME, REPEATS, UNDATED};
 use super::segment::{Bytes, Segment};
 use super::shard::{FIRST_NEW, Shard};
 use crate::index::bytes::{Read, Reader};
@@ -10,6 +12,7 @@ use crate::join::saved::decode_witnesses;
 use crate::join::state::Arrived;
 use crate::join::{Settings, State};
 use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A chunk ends after this many documents.
 const CHUNK_DOCUMENTS: usize = 16_384;
@@ -30,6 +33,17 @@ pub struct Batch {
     pub clock: Option<i64>,
     /// The state of a stream. `None` for a table, whose state expires as its documents are joined.
     pub segments: Option<Vec<Segment>>,
+    /// Whether documents that were routed as undated are refused, and not joined at the time of their arrival.
+    pub refuses_undated: bool,
+}
+
+/// An outcome, with the marks of the documents that each of its notifications depends on.
+#[derive(Debug, Default)]
+pub struct Traced {
+    /// The outcome.
+    pub outcome: Outcome,
+    /// An entry for each notification.
+    pub marks: Vec<Marks>,
 }
 
 /// What some documents led to.
@@ -37,10 +51,14 @@ pub struct Batch {
 pub struct Chunk {
     /// The ids of the documents, by their numbers in the outcomes.
     pub ids: Vec<Arc<str>>,
+    /// Their marks.
+    pub marks: Vec<u64>,
+    /// The numbers of those that are refused as undated.
+    pub undated: Vec<u32>,
     /// What no other bucket reports.
-    pub unique: Outcome,
+    pub unique: Traced,
     /// What others may report too in the same batch.
-    pub repeated: Outcome,
+    pub repeated: Traced,
 }
 
 /// What is left of a batch. Each document counts in one bucket only.
@@ -56,6 +74,8 @@ pub struct Summary {
     pub late: u64,
     /// Duplicates.
     pub repetitions: u64,
+    /// The marks of duplicates that other buckets may have joined.
+    pub void: Vec<u64>,
     /// Tuples received.
     pub tuples: u64,
     /// Tuples loaded from segments.
@@ -73,6 +93,9 @@ pub struct Bucket {
     pending: std::vec::IntoIter<(i64, usize)>,
     is_serial: bool,
     is_table: bool,
+    refuses_undated: bool,
+    /// The [`record::seen`] and the content of the last document that was joined.
+    last: (Vec<u8>, u64),
     arrival: i64,
     wanted: Wanted,
     summary: Summary,
@@ -90,7 +113,7 @@ impl Bucket {
     /// # Errors
     /// If they are not parcels.
     pub fn new(plan: Arc<Plan>, settings: Settings, batch: Batch, parcels: Bytes) -> Read<Bucket> {
-        let Batch { number, buckets, arrival, output_bytes, clock, segments } = batch;
+        let Batch { number, buckets, arrival, output_bytes, clock, segments, refuses_undated } = batch;
         let (mut state, is_table) = (State::new(settings), segments.is_none());
         state.shard = Some(Box::new(Shard::new(plan.clone(), number, buckets, segments.unwrap_or_default())));
         state.serial = FIRST_NEW;
@@ -101,10 +124,10 @@ impl Bucket {
         while !reader.is_empty() {
             let offset = bytes.len() - reader.remaining();
             let Entry { document: (time, ..), flags, .. } = Entry::read(&mut reader)?;
-            if flags == CLOCK {
-                clock = clock.max(Some(state.stamped(time, arrival).1));
-            } else {
+            if flags & CLOCK == 0 {
                 pending.push((time, offset));
+            } else if !refuses_undated || flags & UNDATED == 0 {
+                clock = clock.max(Some(state.stamped(time, arrival).1));
             }
         }
         pending.sort_unstable();
@@ -113,7 +136,20 @@ impl Bucket {
         }
         let (wanted, summary) = (Wanted { counts_only: false, output_bytes }, Summary { clock, ..Summary::default() });
         let (pending, is_serial) = (pending.into_iter(), number == buckets);
-        Ok(Bucket { plan, state, parcels, pending, is_serial, is_table, arrival, wanted, summary })
+        let last = Default::default();
+        Ok(Bucket {
+            plan,
+            state,
+            parcels,
+            pending,
+            is_serial,
+            is_table,
+            refuses_undated,
+            last,
+            arrival,
+            wanted,
+            summary,
+        })
     }
 
     /// Joins the next documents, until their notifications have about `most_bytes`.
@@ -122,27 +158,30 @@ impl Bucket {
     /// If the parcels are of another population.
     pub fn next_chunk(&mut self, most_bytes: usize) -> Read<Option<Chunk>> {
         let (mut chunk, mut bytes, parcels) = (Chunk::default(), 0, self.parcels.clone());
+        self.shard().origins.prune();
         while chunk.ids.len() < CHUNK_DOCUMENTS && bytes < most_bytes {
             let Some((time, offset)) = self.pending.next() else { break };
             if self.is_table && chunk.ids.len() % 256 == 0 {
                 self.state.advance(time.min(self.arrival - 1));
             }
             let entry = Entry::read(&mut Reader::new(&(*parcels).as_ref()[offset..]))?;
-            let id: Arc<str> = entry.document.2.into();
-            let mut outcome = self.join(&entry, chunk.ids.len() as u32, id.clone())?;
-            chunk.ids.push(id);
+            let mut outcome = self.join(&entry, &mut chunk)?;
             let results = outcome.notifications.iter().filter_map(|(_, one)| one.result.as_deref());
             bytes += results.map(str::len).sum::<usize>();
             bytes += NOTIFICATION_BYTES * (outcome.notifications.len() + outcome.failures.len());
             let late = outcome.refused.extract_if(.., |(_, refusal)| matches!(refusal, Refusal::Late { .. }));
-            chunk.unique.refused.extend(late);
+            chunk.unique.outcome.refused.extend(late);
             if entry.flags & COPIED != 0 {
                 let undecided = outcome.failures.extract_if(.., |failure| matches!(failure.error, Reason::Excess(_)));
-                chunk.repeated.failures.extend(undecided);
-                chunk.repeated.refused.append(&mut outcome.refused);
+                chunk.repeated.outcome.failures.extend(undecided);
+                chunk.repeated.outcome.refused.append(&mut outcome.refused);
             }
             let may_repeat = entry.flags & REPEATS != 0 && !self.is_serial;
-            if may_repeat { &mut chunk.repeated } else { &mut chunk.unique }.add(outcome);
+            let traced = if may_repeat { &mut chunk.repeated } else { &mut chunk.unique };
+            let readers = self.is_serial.then(|| self.plan.population());
+            let origins = &mut self.state.shard.as_mut().expect("the state of a bucket has a shard").origins;
+            traced.marks.extend(outcome.notifications.iter().map(|(_, one)| origins.trace(one, readers)));
+            traced.outcome.add(outcome);
         }
         self.shard().cached_keys.clear();
         Ok((!chunk.ids.is_empty()).then_some(chunk))
@@ -152,17 +191,36 @@ impl Bucket {
         self.state.shard.as_mut().expect("the state of a bucket has a shard")
     }
 
-    fn join(&mut self, entry: &Entry<'_>, number: u32, id: Arc<str>) -> Read<Outcome> {
+    /// Adds a document to the chunk, and joins it unless it is undated, late or a duplicate.
+    fn join(&mut self, entry: &Entry<'_>, chunk: &mut Chunk) -> Read<Outcome> {
         let (time, stream) = (self.state.stamped(entry.document.0, self.arrival).0, entry.document.1);
-        let (reports, mut outcome) = (entry.flags & REPORTS != 0, Outcome::default());
+        let (number, id) = (chunk.ids.len() as u32, Arc::<str>::from(entry.document.2));
+        let seen = record::seen((time, stream, &id));
+        let mark = xxh3_64_with_seed(&seen, entry.content ^ self.arrival.cast_unsigned());
+        chunk.ids.push(id.clone());
+        chunk.marks.push(mark);
+        let (reports, mut outcome) = (entry.flags & HOME != 0, Outcome::default());
+        if self.refuses_undated && entry.flags & UNDATED != 0 {
+            chunk.undated.extend(reports.then_some(number));
+            return Ok(outcome);
+        }
         self.summary.documents += u64::from(reports);
         if let Some(watermark) = self.state.watermark().filter(|watermark| time < *watermark) {
             self.summary.late += u64::from(reports);
             outcome.refused.extend(reports.then_some((number, Refusal::Late { time, watermark })));
-        } else if self.shard().has_seen((time, stream, &id)) {
+        } else if self.shard().has_seen(&seen, None) {
             outcome.repetitions = 1;
+            if !self.shard().has_seen(&seen, Some(entry.route)) {
+                self.summary.void.push(mark);
+            }
+        } else if self.last.0 == seen && self.last.1 != entry.content {
+            // Entries are sorted, so the same one of a batch's conflicting copies comes first in every bucket.
+            outcome.repetitions = 1;
+            self.summary.void.push(mark);
         } else {
-            self.shard().is_home = self.is_serial || entry.flags & HOME != 0;
+            self.last = (seen, entry.content);
+            self.shard().origins.admit(id.clone(), mark, entry.route);
+            self.shard().is_home = self.is_serial || reports;
             let population = self.plan.population_of(self.is_serial);
             let witnesses = decode_witnesses(population, entry.witnesses)?;
             self.summary.tuples += witnesses.tuples.len() as u64;

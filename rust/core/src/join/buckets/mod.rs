@@ -11,17 +11,20 @@ mod bucket;
 mod group;
 mod hot;
 mod keys;
+mod marks;
 mod plan;
 mod record;
 mod route;
 mod segment;
 mod shard;
 
-pub use bucket::{Batch, Bucket, Chunk, Summary};
+pub use bucket::{Batch, Bucket, Chunk, Summary, Traced};
+pub use marks::Marks;
 pub use plan::{Plan, Serial, serial_reason};
 pub use route::route;
 pub use segment::{Bytes, Segment};
 pub(super) use shard::Shard;
+pub use shard::carry;
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 type Set<K> = hashbrown::HashSet<K, foldhash::fast::FixedState>;

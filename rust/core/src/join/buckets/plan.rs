@@ -27,7 +27,7 @@ pub enum Serial {
     /// Another join needs its results.
     #[error("a join reads the stream that it publishes")]
     IsRead,
-    /// Only where subscriptions change: state cannot move between buckets.
+    /// Only where subscriptions change. It saves moving the publisher's state when a reader is added.
     #[error("a join that is added later may read the stream that it publishes")]
     MayBeRead,
 }
@@ -110,8 +110,8 @@ pub struct Plan {
     pub saved: Vec<u8>,
     /// The subscriptions in the serial bucket.
     pub serial: Vec<(Arc<str>, Serial)>,
-    /// Those that were partitioned in the former plan, and so start from empty state.
-    pub restarted: Vec<Arc<str>>,
+    /// Those that were partitioned in the former plan. The serial bucket needs their tuples, see [`super::carry`].
+    pub moved: Vec<Arc<str>>,
     pub(super) version: u64,
     pub(super) names: PartNames,
     population: Arc<Population>,
@@ -133,7 +133,7 @@ impl Plan {
         let edge_names: Map<EdgeId, u64> =
             population.parts().edges.iter().map(|(id, _)| (id, short(names.edge(id)))).collect();
         let streams = Streams::of(&population);
-        let (mut serial, mut restarted, mut placed) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
         for (_, subscription) in population.subscriptions().iter() {
             let identity = identity(subscription);
             let before = former.get(&identity);
@@ -144,17 +144,20 @@ impl Plan {
             // A reader stays with its state when its publisher is gone.
             let reason = reason.or(before.filter(|entry| entry.is_serial).map(|_| Serial::ReadsDerived));
             serial.extend(reason.map(|reason| (subscription.id.clone(), reason)));
-            let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
             let last = &population.queries()[subscription.last_step()].key;
-            if inherited.is_none() {
+            // The key is inherited only with the place: tuples that move are indexed anew.
+            let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
+            if before.is_none() {
                 version = next_version;
-                restarted.extend(before.and(last.left).map(|_| subscription.id.clone()));
+            } else if inherited.is_none() && last.left.is_some() {
+                moved.push(subscription.id.clone());
             }
-            placed.push((inherited, last, subscription, identity, reason.is_some(), chain));
+            let since = before.map(|entry| entry.since);
+            placed.push((inherited, last, subscription, identity, reason.is_some(), chain, since));
         }
         placed.sort_by_key(|(inherited, last, ..)| (inherited.is_none(), last.edges.len()));
         let (mut groups, mut entries) = (<[Group; 2]>::default(), Entries::new());
-        for (inherited, last, subscription, identity, is_serial, chain) in placed {
+        for (inherited, last, subscription, identity, is_serial, chain, since) in placed {
             let group = &mut groups[usize::from(is_serial)];
             let mut key = Vec::new();
             let keys = if subscription.steps.len() == 1 && last.left.is_some() {
@@ -172,14 +175,14 @@ impl Plan {
                 let all = subscription.steps.iter().map(|step| population.queries()[*step].key.edges.to_vec());
                 chain.filter(|_| !is_serial).unwrap_or_else(|| all.collect())
             };
-            let since = inherited.map_or(version, |entry| entry.since);
+            let since = since.unwrap_or(version);
             group.add(&population, subscription, since, &keys);
             entries.insert(identity, Entry { since, is_serial, key });
         }
         Ok(Plan {
             saved: encode(version, &entries),
             serial,
-            restarted,
+            moved,
             version,
             names: PartNames::new(population.parts(), &mut names),
             population: population.clone(),
@@ -206,11 +209,16 @@ impl Plan {
         })
     }
 
-    /// Merges segments of one bucket, without what has expired or lost its subscriptions; `None` if nothing is left.
-    pub fn merge(&self, is_serial: bool, watermark: i64, segments: &[Segment]) -> Option<Vec<u8>> {
+    /// Merges segments of one bucket, without what has expired, has lost its subscriptions or has a `void` mark; `None`
+    /// if nothing is left.
+    pub fn merge(&self, is_serial: bool, watermark: i64, void: &[u64], segments: &[Segment]) -> Option<Vec<u8>> {
         let mut builder = Builder::default();
         for segment in segments {
-            builder.copy(segment, |record| record::is_live(self, is_serial, watermark, record));
+            for (record, keys) in segment.records(void) {
+                if record::is_live(self, is_serial, watermark, record) {
+                    builder.add(keys, record);
+                }
+            }
         }
         builder.finish()
     }

@@ -6,13 +6,14 @@ use super::Map;
 use super::plan::Plan;
 use crate::index::bytes::{Read, Reader, Writer};
 use crate::join::names::{Name, Names};
-use crate::join::parts::Parts;
+use crate::join::parts::{Parts, SourceId};
 use crate::join::saved::{read_text, write_text};
 use crate::join::state::name_hash;
 use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use crate::join::witnesses::Binding;
 use crate::join::{Population, State};
 use smallvec::SmallVec;
+use xxhash_rust::xxh3::Xxh3Default;
 
 /// In place of a source's name: the record only marks a document as seen.
 const SEEN: u64 = 0;
@@ -66,9 +67,14 @@ pub(super) fn is_tuple(record: &[u8]) -> bool {
     word(record, 1) != SEEN
 }
 
+/// The source of a tuple's record, unless the population no longer has it.
+pub(super) fn source(plan: &Plan, record: &[u8]) -> Option<SourceId> {
+    plan.names.sources.ids.get(&word(record, 1)).copied()
+}
+
 /// Whether a record can still affect an answer.
 pub(super) fn is_live(plan: &Plan, is_serial: bool, watermark: i64, record: &[u8]) -> bool {
-    let since = || plan.group(is_serial).sources.get(plan.names.sources.ids.get(&word(record, 1))?);
+    let since = || plan.group(is_serial).sources.get(&source(plan, record)?);
     until(record) >= watermark && (!is_tuple(record) || since().is_some_and(|since| *since <= word(record, 2)))
 }
 
@@ -115,6 +121,24 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
         writer.small(cell.binding);
         writer.block(state.values.key(cell.value));
     }
+}
+
+/// A hash that all copies of a tuple share, whichever bucket wrote them. It leaves out the values, whose order differs,
+/// and the roots of a chain's partial match, for which buckets can choose different ones.
+pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
+    const BINDING_BYTES: usize = 16;
+    let (mut reader, mut hash) = (Reader::new(record), Xxh3Default::new());
+    hash.update(reader.take(24)?);
+    for _ in 0..reader.small()? {
+        let start = record.len() - reader.remaining();
+        read_identity(&mut reader)?;
+        hash.update(&record[start..record.len() - reader.remaining()]);
+        reader.small()?;
+        reader.option(read_text)?;
+    }
+    let bindings = reader.length()?;
+    hash.update(reader.take(bindings * BINDING_BYTES)?);
+    Ok(hash.digest128())
 }
 
 /// Makes a tuple of a live record.

@@ -9,13 +9,14 @@ use crate::join::publish::{Message, Refusal, unbelievable};
 use crate::join::saved::write_witnesses;
 use crate::join::state::StateFull;
 use crate::join::witnesses::{UnitWitness, Witnesses};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-/// This bucket counts the document, and reports it if it is late.
-pub(super) const REPORTS: u8 = 1;
-/// This bucket runs the document's queries of one block.
+/// The document's row had no timestamp, so it has the time of its arrival.
+pub(super) const UNDATED: u8 = 1;
+/// This bucket is chosen by the document's id, and so gets all its duplicates. It counts the document, reports it if it
+/// is late, and runs its queries of one block.
 pub(super) const HOME: u8 = 2;
-/// Other buckets get the document too.
+/// Several buckets join the document.
 pub(super) const COPIED: u8 = 4;
 /// They may find equal results from other tuples.
 pub(super) const REPEATS: u8 = 8;
@@ -28,6 +29,10 @@ const ROUTED_BYTES: usize = 16 << 20;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry<'p> {
     pub(super) document: Identity<'p>,
+    /// A hash of what all buckets get of the document.
+    pub(super) content: u64,
+    /// A hash of which buckets those are.
+    pub(super) route: u64,
     pub(super) witnesses: &'p [u8],
     pub(super) flags: u8,
 }
@@ -35,17 +40,21 @@ pub(super) struct Entry<'p> {
 impl<'p> Entry<'p> {
     fn write(&self, writer: &mut Writer) {
         write_identity(writer, self.document);
+        writer.large(self.content);
+        writer.large(self.route);
         writer.block(self.witnesses);
         writer.bytes.push(self.flags);
     }
 
     pub(super) fn read(reader: &mut Reader<'p>) -> Read<Entry<'p>> {
-        Ok(Entry { document: read_identity(reader)?, witnesses: reader.block()?, flags: reader.take(1)?[0] })
+        let (document, content, route) = (read_identity(reader)?, reader.large()?, reader.large()?);
+        Ok(Entry { document, content, route, witnesses: reader.block()?, flags: reader.take(1)?[0] })
     }
 }
 
 /// A parcel for each of `buckets` and for the serial bucket, and the documents that are refused.
-/// Takes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`].
+/// Takes messages until one parcel has `parcel_bytes`, or all have [`ROUTED_BYTES`]. The messages are
+/// `undated` if they have the time of their arrival for want of another.
 ///
 /// # Errors
 /// The first among the messages.
@@ -54,10 +63,12 @@ pub fn route<'m>(
     settings: &Settings,
     buckets: u32,
     parcel_bytes: usize,
+    undated: bool,
     messages: impl IntoIterator<Item = Read<Message<'m>>>,
 ) -> Read<(Vec<Vec<u8>>, Refused)> {
     let mut parcels: Vec<Writer> = (0..=buckets).map(|_| Writer::default()).collect();
     let (mut refused, mut targets, mut scratch) = (Vec::new(), Vec::new(), Writer::default());
+    let (mut spans, undated) = (Vec::new(), UNDATED * u8::from(undated));
     // A timestamp that equals the arrival may still be moved, see `State::stamped`.
     let mut latest = [None; 2];
     let (mut total, mut largest) = (0, 0);
@@ -84,16 +95,25 @@ pub fn route<'m>(
         }
         let repeats = targets.iter().any(|(bucket, _)| ![first, buckets].contains(bucket))
             && witnesses.tuples.iter().any(|tuple| plan.group(false).repeating.contains(&tuple.source));
+        if let Err(place) = targets.binary_search_by_key(&home, |(bucket, _)| *bucket) {
+            targets.insert(place, (home, usize::MAX));
+        }
+        scratch.bytes.clear();
+        let mut route = 0;
         for run in targets.chunk_by(|a, b| a.0 == b.0) {
-            let bucket = run[0].0;
+            let (bucket, start) = (run[0].0, scratch.bytes.len());
             let tuples = run.iter().filter_map(|(_, tuple)| witnesses.tuples.get(*tuple));
-            scratch.bytes.clear();
             write_witnesses(&mut scratch, tuples, &witnesses.unsearched);
-            let flags = [(REPORTS, bucket == first), (HOME, bucket == home), (COPIED, is_copied), (REPEATS, repeats)];
-            let flags = flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum();
-            let entry = Entry { document: (time, stream, id), witnesses: &scratch.bytes, flags };
+            spans.push((bucket, start..scratch.bytes.len()));
+            route = xxh3_64_with_seed(&bucket.to_le_bytes(), route);
+        }
+        let content = xxh3_64_with_seed(&scratch.bytes, route);
+        for (bucket, span) in spans.drain(..) {
+            let flags = [(HOME, bucket == home), (COPIED, is_copied), (REPEATS, repeats)];
+            let flags = undated + flags.into_iter().map(|(flag, is_set)| flag * u8::from(is_set)).sum::<u8>();
+            let entry = Entry { document: (time, stream, id), content, route, witnesses: &scratch.bytes[span], flags };
             entry.write(&mut parcels[bucket as usize]);
-            total += scratch.bytes.len() + id.len();
+            total += entry.witnesses.len() + id.len();
             largest = largest.max(parcels[bucket as usize].bytes.len());
         }
         if largest >= parcel_bytes || total >= ROUTED_BYTES {
@@ -101,7 +121,7 @@ pub fn route<'m>(
         }
     }
     for time in latest.into_iter().flatten() {
-        let entry = Entry { document: (time, None, ""), witnesses: &[], flags: CLOCK };
+        let entry = Entry { document: (time, None, ""), content: 0, route: 0, witnesses: &[], flags: CLOCK | undated };
         parcels.iter_mut().for_each(|parcel| entry.write(parcel));
     }
     Ok((parcels.into_iter().map(|parcel| parcel.bytes).collect(), refused))

@@ -4,8 +4,10 @@
 //! and record offset, for each *slot* (a range of keys) its first pair, the number of pairs, a filter word for each
 //! slot, and the [`FOOTER`].
 
+use super::Set;
 use super::record::{self, word};
 use crate::index::bytes::{Malformed, Read, Writer};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -100,6 +102,25 @@ impl Segment {
         &rest[..word(length, 0) as usize]
     }
 
+    /// Whether a record has one of these marks.
+    pub fn has_any(&self, marks: &[u64]) -> bool {
+        marks.iter().any(|mark| self.find(*mark).next().is_some())
+    }
+
+    /// Each record with its keys, except those with a `void` mark.
+    pub(super) fn records(&self, void: &[u64]) -> impl Iterator<Item = (&[u8], SmallVec<[u64; 4]>)> {
+        let dropped: Set<usize> = void.iter().flat_map(|mark| self.find(*mark)).collect();
+        let pairs = self.pairs().iter().map(|pair| (word(pair, 1) as usize, word(pair, 0)));
+        let mut pairs: Vec<(usize, u64)> = pairs.filter(|(offset, _)| !dropped.contains(offset)).collect();
+        pairs.sort_unstable();
+        let mut pairs = pairs.into_iter().peekable();
+        std::iter::from_fn(move || {
+            let offset = pairs.peek()?.0;
+            let own = std::iter::from_fn(|| pairs.next_if(|pair| pair.0 == offset));
+            Some((self.record(offset), own.map(|(_, key)| key).collect()))
+        })
+    }
+
     pub(super) fn sample(&self) -> impl Iterator<Item = &[u8]> {
         let pairs = self.pairs();
         pairs.iter().step_by(pairs.len().div_ceil(SAMPLE)).map(|pair| self.record(word(pair, 1) as usize))
@@ -130,17 +151,6 @@ impl Builder {
             self.tuples += 1;
         } else {
             self.latest_seen = self.latest_seen.max(record::until(record));
-        }
-    }
-
-    pub(super) fn copy(&mut self, segment: &Segment, is_wanted: impl Fn(&[u8]) -> bool) {
-        let mut pairs: Vec<(u64, u64)> = segment.pairs().iter().map(|pair| (word(pair, 1), word(pair, 0))).collect();
-        pairs.sort_unstable();
-        for run in pairs.chunk_by(|a, b| a.0 == b.0) {
-            let record = segment.record(run[0].0 as usize);
-            if is_wanted(record) {
-                self.add(run.iter().map(|(_, key)| *key), record);
-            }
         }
     }
 

@@ -2,16 +2,17 @@
 
 use super::hot::{HotKeys, describe};
 use super::keys::{Keys, Side, smallest_common};
+use super::marks::Origins;
 use super::plan::Plan;
-use super::record::{self, Identity};
+use super::record;
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
-use crate::index::bytes::Writer;
-use crate::join::parts::QueryId;
+use crate::index::bytes::{Read, Writer};
+use crate::join::parts::{QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
 use crate::join::values::Values;
-use crate::join::{Population, State};
+use crate::join::{Population, Settings, State};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -28,6 +29,46 @@ fn index_key(key: Option<u64>, role: usize) -> u64 {
     xxh3_64_with_seed(&key.unwrap_or_default().to_le_bytes(), role as u64)
 }
 
+/// A segment for the serial bucket, with the tuples of a hash bucket's segment that the `moved` subscriptions need;
+/// `None` if there are none. The serial bucket may have some of them already, and loads only one copy of each.
+///
+/// # Errors
+/// If the segment is damaged.
+pub fn carry(
+    plan: &Arc<Plan>,
+    settings: Settings,
+    moved: &[String],
+    watermark: i64,
+    void: &[u64],
+    segment: &Segment,
+) -> Read<Option<Vec<u8>>> {
+    let population = plan.population();
+    let steps = moved.iter().filter_map(|id| population.find(id)).flat_map(|subscription| &subscription.steps);
+    let queries = steps.map(|step| &population.queries()[*step].key);
+    let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
+    let serial = Shard::new(plan.clone(), 1, 1, Vec::new());
+    let (mut builder, mut state) = (Builder::default(), State::new(settings));
+    for (record, _) in segment.records(void) {
+        let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
+        if is_wanted && record::is_live(plan, true, watermark, record) {
+            let tuple = record::read_tuple(record, &plan.names, population, &mut state)?;
+            let keys = serial.index_keys(&(&tuple, &state.values));
+            if !keys.is_empty() {
+                builder.add(keys, record);
+                // A bucket with a tuple of a document must never admit a duplicate of that document.
+                for document in tuple.parts.iter().map(|part| &state.documents[part.document]) {
+                    if document.time >= watermark {
+                        let seen = record::seen((document.time, document.stream.as_deref(), &document.id));
+                        builder.add([xxh3_64(&seen)], &seen);
+                    }
+                }
+            }
+            state.discard(tuple);
+        }
+    }
+    Ok(builder.finish())
+}
+
 #[derive(Debug)]
 pub(crate) struct Shard {
     plan: Arc<Plan>,
@@ -38,6 +79,8 @@ pub(crate) struct Shard {
     fetched: Set<u64>,
     /// The loaded records, by segment and offset.
     pub(super) loaded: Set<(usize, usize)>,
+    /// In the serial bucket, their [`record::tuple_hash`]es: [`carry`] can bring it several copies of a tuple.
+    loaded_hashes: Set<u128>,
     /// Whether there are wide tuples to load, by role.
     has_wide: [bool; 2],
     /// What loading everything takes, once a wide tuple has asked for it.
@@ -47,6 +90,7 @@ pub(crate) struct Shard {
     /// By serial and side.
     pub(super) cached_keys: Map<(u64, usize), Keys>,
     pub(super) hot: HotKeys,
+    pub(super) origins: Origins,
     /// Whether the current document's queries of one block run here.
     pub(crate) is_home: bool,
 }
@@ -62,11 +106,13 @@ impl Shard {
             segments,
             fetched,
             loaded,
+            loaded_hashes: Set::default(),
             has_wide,
             all_bytes,
             refused,
             cached_keys,
             hot,
+            origins: Origins::default(),
             is_home,
         }
     }
@@ -112,6 +158,13 @@ impl Shard {
         }
         own.sort_by_key(|(key, _)| *key);
         own
+    }
+
+    /// Under what a segment of this bucket lists a tuple.
+    fn index_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[u64; 4]> {
+        let own = self.own_keys(&self.plan, tuple).into_iter();
+        own.flat_map(|(key, side)| (0..2).filter(|role| side.roles[*role]).map(move |role| index_key(key, role)))
+            .collect()
     }
 
     /// Loads the stored tuples that a new one may join, or none if the state has no room for all.
@@ -164,6 +217,13 @@ impl Shard {
                 && record::is_live(&plan, is_serial, watermark, record(*place))
                 && !self.loaded.contains(&*place)
         });
+        let mut hashes = Set::default();
+        if is_serial {
+            found.retain(|place| {
+                let hash = record::tuple_hash(record(*place)).expect("a record of a verified segment");
+                !self.loaded_hashes.contains(&hash) && hashes.insert(hash)
+            });
+        }
         let bytes = found.iter().map(|place| record(*place).len() + LOADED_BYTES).sum();
         if is_wide {
             self.all_bytes = Some(check(bytes).map_or(bytes, |()| 0));
@@ -183,16 +243,17 @@ impl Shard {
             state.keep_until(population, Tuple { serial, ..read.expect("a record of a verified segment") }, i64::MAX);
         }
         self.fetched.extend(wanted);
+        self.loaded_hashes.extend(hashes);
         Ok(())
     }
 
-    /// Whether an earlier batch had this document.
-    pub(super) fn has_seen(&self, document: Identity<'_>) -> bool {
-        let mut segments = self.segments.iter().filter(|segment| segment.latest_seen >= document.0).peekable();
+    /// Whether an earlier batch had the document of a [`record::seen`]; with a `route`, whether it went to those buckets.
+    pub(super) fn has_seen(&self, seen: &[u8], route: Option<u64>) -> bool {
+        let time = record::until(seen);
+        let mut segments = self.segments.iter().filter(|segment| segment.latest_seen >= time).peekable();
         segments.peek().is_some() && {
-            let record = record::seen(document);
-            let key = xxh3_64(&record);
-            segments.any(|segment| segment.find(key).any(|offset| segment.record(offset) == record))
+            let key = route.map_or_else(|| xxh3_64(seen), |route| xxh3_64_with_seed(seen, route));
+            segments.any(|segment| segment.find(key).any(|offset| segment.record(offset) == seen))
         }
     }
 
@@ -202,19 +263,18 @@ impl Shard {
         let sources = &self.plan.population().parts().sources;
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| tuple.serial > FIRST_NEW) {
             let until = sources[tuple.source].needed_until(tuple.time).unwrap_or(i64::MAX);
-            let keyed = (tuple, &state.values);
-            let keys = self.own_keys(&self.plan, &keyed);
+            let keys = self.index_keys(&(tuple, &state.values));
             if until >= watermark && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);
-                let keys = keys.into_iter().flat_map(|(key, side)| {
-                    (0..2).filter(|role| side.roles[*role]).map(move |role| index_key(key, role))
-                });
-                builder.add(keys, &scratch.bytes);
+                let marks = self.origins.marks(tuple.parts.iter().map(|part| &*state.documents[part.document].id));
+                builder.add(keys.into_iter().chain(marks), &scratch.bytes);
             }
         }
-        for record in state.seen().filter(|(time, ..)| *time >= watermark).map(record::seen) {
-            builder.add([xxh3_64(&record)], &record);
+        for document in state.seen().filter(|(time, ..)| *time >= watermark) {
+            let record = record::seen(document);
+            let routed = self.origins.route(document.2).map(|route| xxh3_64_with_seed(&record, route));
+            builder.add(routed.into_iter().chain([xxh3_64(&record)]), &record);
         }
         builder.finish()
     }

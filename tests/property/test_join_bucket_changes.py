@@ -1,0 +1,136 @@
+"""Joins in hash buckets give the rows of a `Broker` when subscriptions change and documents come again."""
+
+from collections import Counter
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx import Document, JoinSettings, Subscription
+from sardonyx.spark.joins.timestamps import EventTimes
+from sardonyx.system.storage import LocalFolder
+from tests.property.profiles import PAIRS, SEED
+from tests.support.drivers.join_buckets import Cluster, Oracle
+from tests.support.generators.mixed_joins import START, replayed_stream
+
+SETTINGS = JoinSettings(lateness=timedelta(seconds=12))
+PUBLISHER = "SELECT <order>{$x/k}</order> FROM T/draft->x PUBLISH S"
+
+
+def on(key):
+    return f"S/order[{key}->a] JOIN{{a = b, 1 h}} S/ship[{key}->b]"
+
+
+def documents(name, second, stream="S", shift=0):
+    time = None if second is None else START + timedelta(seconds=second)
+    return [Document(f"{name}{n}", f"<{name}><k>{n + shift}</k><c>c{n}</c></{name}>", stream, time) for n in range(30)]
+
+
+def joins(*queries):
+    return [Subscription(query, query, "xscl") for query in queries]
+
+
+def compared(folder, *steps, buckets=7):
+    """The number of rows of each batch, which are those of a broker. A tuple of queries is a change."""
+    oracle, cluster, totals = Oracle(SETTINGS), Cluster(folder, SETTINGS, buckets), []
+    for step in steps:
+        if isinstance(step, tuple):
+            oracle.change(joins(*step))
+            cluster.change(joins(*step))
+        else:
+            found = cluster.publish(step)
+            assert found == oracle.publish(step)
+            totals.append(found.total())
+    return totals
+
+
+def test_random_changes_and_replays(tmp_path):
+    met = Counter()
+    for seed in range(SEED, SEED + max(8, PAIRS // 4000)):
+        oracle, cluster = Oracle(SETTINGS), Cluster(tmp_path / str(seed), SETTINGS, (2, 3, 7, 16)[seed % 4])
+        for number, (subscriptions, batch) in enumerate(replayed_stream(seed, 10, (10, 16, 24)[seed % 3])):
+            oracle.change(subscriptions)
+            cluster.change(subscriptions)
+            first = cluster.attempt(batch) if number % 3 == 0 else None
+            found, wanted = cluster.publish(batch), oracle.publish(batch)
+            assert (found - wanted, wanted - found) == ({}, {}), (seed, number)
+            assert cluster.counts["repetitions"] == oracle.report.repetitions
+            assert first in (None, cluster.stores), "a retry writes the same state"
+            met.update(moved=len(cluster.plan.moved), void="void" in cluster.due, rows=found.total())
+    assert min(met.values()) > 20, met
+
+
+def test_a_new_join_ignores_a_replay_now_and_later(tmp_path):
+    both = documents("order", 0) + documents("ship", 1)
+    later = [replace(one, document_id=f"new {one.document_id}") for one in documents("ship", 2)]
+    assert compared(tmp_path, (on("k"),), both, (on("k"), on("c")), both, later) == [30, 0, 30]
+
+
+def test_a_duplicate_with_other_key_values_changes_nothing(tmp_path):
+    ships = documents("ship", 1, shift=100)
+    steps = [(on("k"),), documents("order", 0), documents("order", 0, shift=100) + ships[:15], ships[15:]]
+    assert compared(tmp_path, *steps) == [0, 0, 0]
+
+
+@pytest.mark.parametrize("as_table", [False, True])
+def test_of_conflicting_duplicates_in_one_batch_exactly_one_joins(tmp_path, as_table):
+    cluster = Cluster(tmp_path, SETTINGS, 7)
+    cluster.change(joins(on("k")))
+    orders = documents("order", 0) + documents("order", 0, shift=100)
+    batches = [documents("ship", second) + documents("ship", second + 1, shift=100) for second in (1, 3)]
+    for batch in [orders + batches[0], batches[1]][: 1 if as_table else 2]:
+        found = cluster.publish(batch, as_table)
+        assert Counter(row[4] for row in found.elements()) == {f"order{n}": 1 for n in range(30)}
+
+
+def test_a_join_keeps_its_state_when_its_stream_gets_a_publisher(tmp_path):
+    sharing = f"{on('k')} PUBLISH other"  # has the same units in the serial bucket already
+    for number, others in enumerate([(), (sharing,)]):
+        steps = [(on("k"), *others), documents("order", 0), (on("k"), *others, PUBLISHER)]
+        steps += [documents("order", 0) + documents("draft", 1, "T") + documents("ship", 2), documents("ship", 3)]
+        pairs = 60 * (1 + len(others))
+        assert compared(tmp_path / str(number), *steps) == [0, 30 + pairs, pairs]
+
+
+def test_repairs_wait_for_a_batch_with_a_readable_document(tmp_path):
+    cluster = Cluster(tmp_path, SETTINGS, 7)
+    cluster.change(joins(on("k")))
+    cluster.publish(documents("order", 0))
+    cluster.publish(documents("order", 0, shift=30))
+    cluster.change(joins(on("k"), PUBLISHER))
+    assert [row[2] for row in cluster.publish([Document("broken", "<", "S", START)])] == ["not_well_formed"]
+    found = cluster.publish(documents("ship", 1, shift=15))
+    assert sorted(row[4:] for row in found.elements()) == sorted((f"order{n + 15}", f"ship{n}") for n in range(15))
+
+
+def test_a_null_among_timestamps_is_a_dead_letter_and_moves_no_watermark(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(timestamps={"D": "/*/@at"}), 3)
+    cluster.change(joins(on("k")))
+    null, says = Document("null", "<ship><k>1</k></ship>", "S"), Document("says", f'<a at="{START.isoformat()}"/>', "D")
+    for batch in ([*documents("order", 0), null, says], [null]):
+        (letter,) = cluster.publish(batch).elements()
+        assert letter[:3] == ("null", None, "timestamp")
+        assert "document 'null'" in letter[3]
+    assert [row[4:] for row in cluster.publish(documents("ship", 1)[:1])] == [("order0", "ship0")]
+
+
+def test_a_column_that_is_null_throughout_means_the_time_of_arrival(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(), 3)
+    cluster.change(joins(on("k").replace("JOIN", "FOLLOWED BY")))
+    assert not cluster.publish(documents("order", None))
+    assert Counter(row[4][:5] for row in cluster.publish(documents("ship", None))) == {"order": 30}
+
+
+def test_a_stream_remembers_its_timestamps_and_warns_of_a_watermark_that_does_not_fit(tmp_path, caplog):
+    times = EventTimes(LocalFolder(tmp_path), 0)
+    times.note(0, has_dated=False, has_undated=True)
+    assert not caplog.text
+    times.note(2, has_dated=True, has_undated=False)
+    assert "From batch 0 on, documents without a timestamp took the current time" in caplog.text
+    restarted = EventTimes(LocalFolder(tmp_path), 5)
+    assert [restarted.was_dated(batch_id) for batch_id in (2, 3)] == [False, True]
+    for batch_id in (3, 4):
+        restarted.note(batch_id, has_dated=True, has_undated=False)
+    assert caplog.text.count("lateness has grown") == 1
+    assert caplog.text.count("first timestamps") == 1
