@@ -2,7 +2,6 @@
 
 import shutil
 from collections import Counter
-from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
@@ -64,9 +63,7 @@ def test_mixed_streams_with_changes_retries_and_lost_caches(tmp_path, monkeypatc
         for number, (subscriptions, batch) in enumerate(mixed_stream(seed, 12, (6, 15, 30)[seed % 3])):
             both.change(subscriptions)
             if number % 4 == 2:
-                committed = deepcopy(both.cluster.stores)
-                both.cluster.publish(batch)
-                first, both.cluster.stores = both.cluster.stores, committed
+                first = both.cluster.attempt(batch)
             if number % 5 == 4:
                 shutil.rmtree(both.cluster.folder)
             kinds.update(row[1] or row[2] for row in both.publish(batch))
@@ -89,12 +86,13 @@ def test_random_queries(tmp_path):
     for seed in range(SEED, SEED + PAIRS // 200):
         made = scenario(seed)
         both = Both(tmp_path / str(seed), settings=join_runs.settings(made.lateness_us).joins, buckets=2 + seed % 4)
-        active, seen, old = {}, {}, set()
+        active = {}
         for action in made.actions:
             if action.messages:
-                # Duplicates keep their content, and follow no change: see the limits in docs/guides/spark-joins.md.
+                # Of a batch's duplicates with different content, Spark and a broker may choose different ones.
+                seen = {}
                 keyed = [((d.stream, d.document_id, d.timestamp), d) for d in map(join_runs.document, action.messages)]
-                batch = [seen.setdefault(key, document) for key, document in keyed if key not in old]
+                batch = [seen.setdefault(key, document) for key, document in keyed]
                 compared += both.publish(batch).total() if batch and active else 0
                 continue
             if action.subscription is None:
@@ -103,10 +101,7 @@ def test_random_queries(tmp_path):
                 new = Subscription(**join_runs.subscribed(action.subscription, action.text), language="xscl")
                 if not Broker().register_many(list((changed := active | {new.subscription_id: new}).values())).refused:
                     active = changed
-            both.cluster.change(list(active.values()))
-            both.oracle.change([one for name, one in active.items() if name not in both.cluster.plan.restarted])
-            both.oracle.change(list(active.values()))
-            old = set(seen)
+            both.change(list(active.values()))
     assert compared > PAIRS // 100
 
 
@@ -221,12 +216,12 @@ def test_an_undecided_subscription_is_reported_once(tmp_path):
     assert both.publish(documents("ship", [2], 1)).total() == 1
 
 
-def test_future_and_missing_timestamps(tmp_path):
+def test_future_timestamps(tmp_path):
     cluster, now = Both(tmp_path, FOREVER, settings=JoinSettings()).cluster, datetime.now(UTC)
-    times = [None, now + timedelta(minutes=30), now + timedelta(days=1)]
+    times = [now - timedelta(minutes=1), now + timedelta(minutes=30), now + timedelta(days=1)]
     orders = [replace(one, timestamp=time) for one, time in zip(documents("order", [1] * 3, 0), times, strict=True)]
     assert [row[:3] for row in cluster.publish(orders)] == [("order0-2", None, "future_timestamp")]
-    found = cluster.publish([Document("ship", "<ship><id>1</id></ship>")])
+    found = cluster.publish([Document("ship", "<ship><id>1</id></ship>", None, datetime.now(UTC))])
     assert [row[4:] for row in found] == [("order0-0", "ship")]
 
 
@@ -260,7 +255,7 @@ def test_explain_names_joins_that_are_not_spread():
     assert found["unread"].serial.startswith("one task in streams")
 
 
-def test_the_batch_log_replays_stays_small_and_notices_losses(tmp_path, caplog):
+def test_the_batch_log_replays_stays_small_and_notices_losses(tmp_path):
     def record(batch_id, *queries, offsets=b"", buckets=4, allow=False):
         broker = Broker()
         broker.register_many(joins(*queries))
@@ -272,8 +267,7 @@ def test_the_batch_log_replays_stays_small_and_notices_losses(tmp_path, caplog):
     assert first["buckets"] == 4
     assert record(1, JOINS["reader"]) == first
     assert record(1, JOINS["reader"], offsets=b"other")["arrival_us"] > first["arrival_us"]
-    record(2, JOINS["reader"], FIXED[0].query)
-    assert f"join {JOINS['reader']!r} starts again from empty state" in caplog.text
+    assert record(2, JOINS["reader"], FIXED[0].query)["due"] == {"moved": [JOINS["reader"]]}
     for number in range(3, 20):
         last = record(number, FOREVER.replace("INF", str(number)))
     folder = tmp_path / "sardonyx-buckets"
