@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 
 from sardonyx.errors import SettingsError
+from sardonyx.model import parse_time, to_microseconds
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference
 
@@ -33,8 +34,8 @@ def answers(
 ) -> Iterator[tuple[pa.RecordBatch, pa.RecordBatch, pa.RecordBatch]]:
     """Each portion of a task's documents, in order, with its results and its errors.
 
-    `names` are those of the columns: `payload`, `document_id`, `stream` and any others. Where `undated` is true, a row
-    has an invalid timestamp. Raises `SettingsError` if the payload is neither binary nor text.
+    `names` are those of the columns: `payload`, `document_id`, `stream` and any others. `undated` has the text of each
+    `timestamp` that is still to be read. Raises `SettingsError` if the payload is neither binary nor text.
 
     The core answers for a whole portion before it returns, so the next one has as many documents as gave about
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
@@ -45,7 +46,7 @@ def answers(
         if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
             name = getattr(kind, "type_name", kind)
             raise SettingsError(f"the payload is a column of {name}; it has to be binary or string")
-        for documents, failed in unpacked(batch, {**index.limits, **index.unpacking}):
+        for documents, failed in unpacked(_with_times(batch), {**index.limits, **index.unpacking}):
             reasons = {row: (error.kind, error.message) for row, error in failed.items()} | _unreadable(documents)
             start = 0
             while start < documents.num_rows:
@@ -90,12 +91,30 @@ def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tupl
     return found, with_errors(errors, pa.record_batch({"document": list(refused), "kind": kinds, "message": messages}))
 
 
+def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:
+    """Read the texts in `undated` into `timestamp`. Afterwards `undated` says why a text is unreadable."""
+    names = documents.schema.names
+    if "undated" not in names or documents.column("undated").null_count == documents.num_rows:
+        return documents
+    times = documents.column("timestamp").to_pylist()
+    faults: list[str | None] = [None] * len(times)
+    for row, text in enumerate(documents.column("undated").cast(pa.large_binary()).to_pylist()):
+        if text is not None:
+            try:
+                times[row] = to_microseconds(parse_time(text.decode(errors="replace")))
+            except ValueError as error:
+                faults[row] = str(error)
+    dated = documents.set_column(names.index("timestamp"), "timestamp", pa.array(times, pa.int64()))
+    return dated.set_column(names.index("undated"), "undated", pa.array(faults, pa.string()))
+
+
 def _unreadable(documents: pa.RecordBatch) -> _Reasons:
     """The rows that cannot be handed to the core. It checks payloads itself."""
     reasons: _Reasons = {}
     if "undated" in documents.schema.names:
-        for row in np.flatnonzero(documents.column("undated")).tolist():
-            reasons[row] = ("timestamp", "the value in the timestamp column is not a timestamp")
+        faults = documents.column("undated")
+        for row in np.flatnonzero(faults.is_valid()).tolist():
+            reasons[row] = ("timestamp", f"in the timestamp column, {faults[row]}")
     reasons |= _not_utf8(documents, "stream") | _not_utf8(documents, "document_id")
     if (ids := documents.column("document_id")).null_count:
         for row in np.flatnonzero(ids.is_null()).tolist():

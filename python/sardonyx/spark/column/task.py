@@ -89,7 +89,7 @@ class MatchTask:
 class WitnessTask:
     """Documents in, `WITNESSES` out: each document taken apart for joins.
 
-    The columns are `payload`, `document_id`, `stream`, `timestamp` and `undated`: whether that is no timestamp.
+    The columns are `payload`, `document_id`, `stream`, `timestamp` and `undated`: its text, if that is yet to be read.
 
     Documents that could be read have witnesses, also those that join with nothing: the watermark depends on all.
     """

@@ -14,11 +14,13 @@ __all__ = ["witness_columns"]
 def witness_columns(*given: str | Column | None) -> list[Column]:
     """The columns of `WitnessTask`, from payload, document id, stream and timestamp."""
     payload, document_id, stream, timestamp = given
-    happened = sf.unix_micros(try_timestamp(as_column(timestamp)))
+    time = as_column(timestamp)
+    # Spark would take every whole number for seconds, also 20260504 and milliseconds. The task reads those.
+    happened = sf.when(~sf.typeof(time).isin("int", "bigint"), sf.unix_micros(try_timestamp(time)))
     return [
         as_column(payload).alias("payload"),
         as_text(document_id).alias("document_id"),
         as_text(stream).alias("stream"),
         happened.alias("timestamp"),
-        (as_column(timestamp).isNotNull() & happened.isNull()).alias("undated"),
+        sf.when(happened.isNull(), time.cast("string")).alias("undated"),
     ]

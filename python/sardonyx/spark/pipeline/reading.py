@@ -7,7 +7,7 @@ from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import StringType
+from pyspark.sql.types import IntegralType, StringType
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import FileReader
@@ -85,7 +85,10 @@ def _documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFi
         documents = _select(found, **columns)
     if source.profile is not None and not settings.prefilter:  # the service unwraps what it is handed
         documents = unwrapped(documents, Profile.load(source.profile), settings.limits)
-    documents = _in_session_zone(documents) if source.timestamp else documents
+    if source.timestamp and (
+        settings.prefilter or not isinstance(documents.schema["timestamp"].dataType, IntegralType)
+    ):
+        documents = _in_session_zone(documents)  # whole numbers stay: joins tell dates, seconds and milliseconds apart
     if (declared := settings.joins.timestamps) and source.is_of_transport("timestamp") and not settings.prefilter:
         # Joins evaluate a stream's XPath only for documents without a timestamp.
         own_time = sf.when(sf.col("stream").isin(*declared), None).otherwise(sf.col("timestamp"))

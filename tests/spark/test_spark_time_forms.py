@@ -1,0 +1,24 @@
+"""Timestamp columns of text and of whole numbers are read as all other event times are."""
+
+import pytest
+
+pytest.importorskip("pyspark")
+from pyspark.sql import SparkSession
+
+from sardonyx import Subscription
+from sardonyx.spark import join
+
+pytestmark = pytest.mark.spark
+
+SOON = Subscription("soon", "/on->a[@k->x] FOLLOWED BY{x = y, 5 min} /off[@k->y]", "xscl", ignore_namespaces=True)
+
+
+@pytest.mark.parametrize("kind", ["string", "bigint"])
+def test_dates_without_separators_and_milliseconds(spark: SparkSession, kind: str) -> None:
+    events = [("on", 20250309), ("off", 20250310), ("on", 1741651200000), ("off", 20250311000400), ("off", 20250231)]
+    rows = [(str(at), f"<{name} xmlns='urn:v1' k='1'/>") for name, at in events]
+    frame = spark.createDataFrame(rows, "id string, xml string").selectExpr("*", f"cast(id AS {kind}) AS at")
+    found = join(frame, [SOON], payload="xml", document_id="id", timestamp="at").collect()
+    assert [row.document_ids for row in found if row.error is None] == [["1741651200000", "20250311000400"]]
+    (error,) = (row.error for row in found if row.error is not None)
+    assert (error.kind, "'20250231' is ambiguous" in error.message) == ("timestamp", True)
