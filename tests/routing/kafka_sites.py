@@ -58,17 +58,18 @@ class Sites:
         purposes: Iterable[str] = USUAL,
         only: Iterable[str] | None = None,
         aggregate: bool | Iterable[str] = True,
+        prefix: str | None = None,
         **options: Any,
     ) -> None:
         """`ways` are the settings by which one site reaches another, `options` those of a site's own Kafka.
 
         With `make` only those sites get their topics, with `only` only those are set up at all. `purposes` selects rows
         of the table of ACLs. A site is one user at home and another one elsewhere, as in separate clusters. `aggregate`
-        may name the sites that do.
+        may name the sites that do. A `prefix` replaces the random start of the real names.
         """
         self.folder, self.servers = folder, servers
         self.admin = Administrator(servers)
-        self.prefix = f"t{uuid.uuid4().hex[:6]}-"
+        self.prefix = prefix or f"t{uuid.uuid4().hex[:6]}-"
         links = list(links)
         names = sorted({name for link in links for name in link})
         self.settings: dict[str, SiteSettings] = {}

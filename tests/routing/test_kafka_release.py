@@ -1,8 +1,9 @@
-"""Sites continue from what release f61aa92 left in Kafka, and write what its sites can read."""
+"""Sites continue from what releases left in Kafka, and write what the sites of f61aa92 can read."""
 
 from __future__ import annotations
 
 import json
+import lzma
 import os
 import shutil
 import signal
@@ -13,21 +14,24 @@ from typing import Any
 import pytest
 
 from sardonyx import Broker
-from sardonyx.routing.kafka import clients, hosts, status
+from sardonyx.routing.kafka import clients, hosts, shard_status, status
+from sardonyx.routing.kafka.shard_worker import ShardWorker
 from tests.releases.writers import kafka as scenario
+from tests.releases.writers import shards
 from tests.routing.kafka_sites import Sites, until
+from tests.routing.sharded_sites import running, set_shards
 from tests.support.servers import kafka
 
 FIXTURE = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "kafka"
+SHARDS = FIXTURE.parents[1] / "9a070ee" / "shards"
 
 
 def saved(sites: Sites) -> dict[str, Any]:
     return json.loads((FIXTURE / "cluster.json").read_text().replace(scenario.PREFIX, sites.prefix))
 
 
-def saved_offsets(sites: Sites) -> dict[str, list[Any]]:
-    """The offsets of the fixture's groups, with the topic ids of this Kafka."""
-    old = saved(sites)
+def saved_offsets(sites: Sites, old: dict[str, Any]) -> dict[str, list[Any]]:
+    """The offsets of a fixture's groups, with the topic ids of this Kafka."""
     text = json.dumps(old["groups"])
     for name, topic in old["topics"].items():
         if topic["id"] in text:
@@ -35,24 +39,51 @@ def saved_offsets(sites: Sites) -> dict[str, list[Any]]:
     return json.loads(text)
 
 
-@pytest.fixture
-def restored(cluster: tuple[str, kafka.Line], tmp_path: Path) -> Sites:
-    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
+def end_of(sites: Sites, topic: str) -> int:
+    return clients.high_watermarks(sites.admin.client, topic, [0])[0]
+
+
+def write_before_gap(sites: Sites, writer: clients.Producer, topic: str, records: list[Any], gap: int) -> None:
+    """Write records, and use up `gap` offsets: one by a commit marker, or more by an aborted transaction."""
+    if gap == 1:
+        with clients.transaction(writer):
+            for record in records:
+                writer.produce(topic, record["value"], record["key"], headers=record["headers"])
+        return
+    for record in records:
+        sites.admin.send(topic, [(record["key"], record["value"])], headers=record["headers"])
+    writer.begin_transaction()
+    for _ in range(gap - 1):
+        writer.produce(topic, "aborted")
+    writer.flush()
+    writer.abort_transaction()
+
+
+def restore(sites: Sites, old: dict[str, Any]) -> None:
+    """Create a fixture's topics, with each record at its former offset, and commit the offsets of its groups."""
     writer = clients.producer(sites.admin.cluster, sites.prefix)
-    for name, topic in saved(sites)["topics"].items():
+    for name, topic in old["topics"].items():
         sites.admin.create(name, config={"cleanup.policy": topic["cleanup.policy"]})
         if not topic["records"]:
             continue
         writer.list_topics(name, 60)
-        # Each gap between offsets was the marker of a transaction.
-        for _, run in groupby(enumerate(topic["records"]), lambda one: one[1]["offset"] - one[0]):
-            with clients.transaction(writer):
-                for _, record in run:
-                    writer.produce(name, record["value"], record["key"], headers=record["headers"])
+        by_gaps = groupby(enumerate(topic["records"]), lambda one: one[1]["offset"] - one[0])
+        runs = [[record for _, record in run] for _, run in by_gaps]
+        for run, following in zip(runs, [*runs[1:], None], strict=True):
+            gap = 1 if following is None else following[0]["offset"] - run[-1]["offset"] - 1
+            write_before_gap(sites, writer, name, run, gap)
+            if following is not None:  # a marker is written after its transaction has ended
+                until(lambda name=name, end=following[0]["offset"]: end_of(sites, name) == end, name)
         until(lambda name=name, topic=topic: scenario.records(sites.admin, name) == topic["records"], name)
-    for group, places in saved_offsets(sites).items():
+    for group, places in saved_offsets(sites, old).items():
         if places:
             sites.admin.commit(group, [clients.TopicPartition(*place) for place in places])
+
+
+@pytest.fixture
+def restored(cluster: tuple[str, kafka.Line], tmp_path: Path) -> Sites:
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")
+    restore(sites, saved(sites))
     return sites
 
 
@@ -76,6 +107,35 @@ def test_workers_continue(restored: Sites) -> None:
         assert_as_one_broker(restored, 3, joins=False)
     assert {link.site: link.received for link in status.status(london).links} == {paris.site: 9, oslo.site: 0}
     assert [one["document_id"] for one in restored.read("paris", "dead-letters")] == [f"broken-{n}" for n in range(3)]
+
+
+def test_aggregating_sites_and_shards_continue(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
+    """From release 9a070ee, with documents waiting in `documents`, in a link, and in one of two shards."""
+    sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="", prefix=shards.PREFIX)
+    restore(sites, json.loads(lzma.decompress((SHARDS / "cluster.json.xz").read_bytes())))
+    paris, london = sites.settings["paris"], set_shards(sites, "london", 2)
+    before, queues = status.status(paris), shard_status.status(london)
+    (link,) = before.links
+    assert (before.published, before.waiting, link.forwarded, link.waiting_there) == (30, 10, 27, 9)
+    assert link.queries == 31, "thirty products, and /alert, which covers the other queries"
+    assert queues is not None
+    assert (queues.paths, [bool(queue.waiting) for queue in queues.queues[:2]]) == (("/order/sku",), [False, True])
+
+    documents = [one for turn in range(shards.TURNS) for one in shards.documents(turn)]
+    reports = {}
+    for site, subscriptions in shards.SUBSCRIPTIONS.items():
+        broker = Broker()
+        broker.register_many(subscriptions)
+        reports[site] = broker.publish_many(documents)
+    matched = {site: sorted({one.document_id for one in each if one.result is None}) for site, each in reports.items()}
+    with sites.running(), running(ShardWorker(london, [0, 1])):
+        for site, report in reports.items():
+            until(lambda site=site, report=report: len(sites.read(site)) >= len(report), f"notifications of {site}")
+            until(lambda site=site: len(sites.matched(site)) >= len(matched[site]), f"documents of {site}")
+    for site, report in reports.items():
+        found = sorted((one["notification_id"], one["result"]) for one in sites.read(site))
+        assert found == sorted((one.notification_id, one.result) for one in report)
+        assert (sites.matched(site), sites.read(site, "dead-letters")) == (matched[site], [])
 
 
 @pytest.mark.spark
@@ -125,7 +185,7 @@ def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], t
         if name.endswith(".matched"):
             old = [one | {"headers": one["headers"] | {"root-site": paris.site}} for one in old]
         assert {one["key"]: one for one in new} == {one["key"]: one for one in old}, name
-    ((*place, offset, metadata),) = saved_offsets(sites)[oslo.group]
+    ((*place, offset, metadata),) = saved_offsets(sites, saved(sites))[oslo.group]
     new_offset, new_metadata = sites.admin.offsets(oslo.group)[tuple(place)]
     before, now = json.loads(metadata), json.loads(new_metadata)
     assert (new_offset, now["counts"]) == (offset, before["counts"])

@@ -69,11 +69,28 @@ def records(admin: Administrator, topic: str) -> list[dict[str, Any]]:
         {
             "offset": one.offset(),
             "key": one.key().decode(),
-            "value": one.value() and one.value().decode(),
+            "value": None if one.value() is None else one.value().decode(),
             "headers": {name: text.decode() for name, text in one.headers() or ()},
         }
         for one in admin.read(topic)
     ]
+
+
+def dump(admin: Administrator, topics: list[str], groups: list[str]) -> dict[str, Any]:
+    """The records of topics and the offsets of groups, as JSON values."""
+    return {
+        "topics": {
+            topic: {
+                "id": clients.topic_id(admin.cluster, topic),
+                "cleanup.policy": admin.config(topic)["cleanup.policy"],
+                "records": records(admin, topic),
+            }
+            for topic in topics
+        },
+        "groups": {
+            group: [[*place, *committed] for place, committed in admin.offsets(group).items()] for group in groups
+        },
+    }
 
 
 def _run(admin: Administrator, sites: dict[str, SiteSettings], folder: Path) -> None:
@@ -117,24 +134,13 @@ def main(target: Path) -> None:
         admin.wait_for(names)
         register(sites)
         _run(admin, sites, Path(folder))
-        topics = {
-            topic: {
-                "id": clients.topic_id(admin.cluster, topic),
-                "cleanup.policy": admin.config(topic)["cleanup.policy"],
-                "records": records(admin, topic),
-            }
-            for topic in names
-        }
-        groups = {
-            group: [[*place, *committed] for place, committed in admin.offsets(group).items()]
-            for settings in sites.values()
-            for group in (settings.group, settings.link_group())
-        }
+        groups = [group for settings in sites.values() for group in (settings.group, settings.link_group())]
+        saved = dump(admin, names, groups)
         # Without checksums, locks, and the list of absolute paths that use a generation.
         shutil.copytree(
             Path(folder, "checkpoint"), target / "checkpoint", ignore=shutil.ignore_patterns(".*", "*users*")
         )
-        (target / "cluster.json").write_text(json.dumps({"topics": topics, "groups": groups}, indent=1) + "\n")
+        (target / "cluster.json").write_text(json.dumps(saved, indent=1) + "\n")
 
 
 if __name__ == "__main__":
