@@ -14,6 +14,7 @@ import pytest
 import yaml
 
 from sardonyx import Document
+from sardonyx.routing.kafka.status import status
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -73,15 +74,23 @@ class Flow:
         self.sites.publish("a", [Document(f"{n:05}", f"<a n='{n}'/>".encode()) for n in numbers])
         self.count += count
 
-    def check(self) -> None:
-        """All notifications and their documents are there, and each once."""
+    def check_after_stopping(self, *workers: subprocess.Popen[bytes]) -> None:
+        """When nothing waits and no worker runs, all notifications and their documents are there, and each once."""
         names = [f"{n:05}" for n in range(self.count)]
         wanted = {"a": [(name, "here") for name in names]}
         wanted["b"] = sorted([(name, "all") for name in names] + [(name, "even") for name in names[::2]])
         for site, expected in wanted.items():
-            until(lambda s=site, e=expected: len(self.sites.heard(s)) >= len(e), f"all notifications at {site}")
+            until(lambda s=site, e=expected: set(self.sites.heard(s)) >= set(e), f"all notifications at {site}")
+        until(self._is_drained, "that all records are read and committed")
+        for process in workers:
+            stop(process, self.sites)
+        for site, expected in wanted.items():
             assert self.sites.heard(site) == expected
             assert self.sites.matched(site) == names
+
+    def _is_drained(self) -> bool:
+        found = map(status, self.sites.settings.values())
+        return all(one.waiting == 0 and all(link.waiting_here == 0 for link in one.links) for one in found)
 
 
 def kill(process: subprocess.Popen[bytes]) -> None:
@@ -119,9 +128,7 @@ def test_killed_inside_transactions(flow: Flow) -> None:
     sender = flow.sites.start("a")
     die_in_windows(flow, "b", 1)
     last = flow.sites.start("b")
-    flow.check()
-    stop(last, flow.sites)
-    stop(sender, flow.sites)
+    flow.check_after_stopping(last, sender)
 
 
 def kill_at_random(flow: Flow, times: int, seed: int) -> None:
@@ -136,9 +143,7 @@ def kill_at_random(flow: Flow, times: int, seed: int) -> None:
         site, process = workers.pop(pick.randrange(len(workers)))
         kill(process)
         workers.append((site, flow.sites.start(site)))
-    flow.check()
-    for _, process in workers:
-        stop(process, flow.sites)
+    flow.check_after_stopping(*(process for _, process in workers))
 
 
 def test_killed_at_any_moment(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
@@ -158,9 +163,7 @@ def test_killed_twenty_times_in_each_window(flow: Flow, site: str) -> None:
     other = flow.sites.start("b" if site == "a" else "a")
     die_in_windows(flow, site, 20)
     last = flow.sites.start(site)
-    flow.check()
-    stop(last, flow.sites)
-    stop(other, flow.sites)
+    flow.check_after_stopping(last, other)
 
 
 def test_a_worker_stops_while_its_kafka_is_away(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
