@@ -78,6 +78,40 @@ def test_notifications_reach_only_the_configured_topics_in_order(
         until(lambda: admin.read(f"{name}.acme")[-1].headers() == [("type", b"test")], "the test")
 
 
+def test_notifications_wait_while_their_topic_is_compacted(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    user = admin.new_user()
+    admin.grant(service_acls(user["sasl.username"], "a channel", TOPIC=topic))
+    admin.create(topic, config={"cleanup.policy": "compact,delete"})
+    with client_of(make(tmp_path, kafka={"main": user}, channels={"bus": {"kafka": "main", "topic": topic}})) as client:
+        client.put("/v1/endpoints/out", json={"channel": "bus"}).raise_for_status()
+        client.put("/v1/subscriptions/all", json={"query": "/a", "endpoint": "out"}).raise_for_status()
+        client.put("/v1/streams/shop/documents/d", content="<a/>").raise_for_status()
+        until(lambda: f"{topic} is compacted" in client.get("/v1/endpoints/out/attempts").text, "the refusal")
+        assert admin.read(topic) == []
+        admin.configure(topic, {"cleanup.policy": "delete"})
+        client.post("/v1/endpoints/out/resume", json={}).raise_for_status()
+        until(lambda: client.get("/v1/endpoints/out").json()["waiting"] == 0, "the notification")
+    until(lambda: len(admin.read(topic)) == 1, "the commit")
+
+
+def test_a_topic_that_cannot_be_checked_is_written_with_a_warning(
+    tmp_path: Path, cluster: tuple[str, Line], caplog: pytest.LogCaptureFixture
+) -> None:
+    """With the ACLs that release 0.2.0 asked for."""
+    admin, topic = Administrator(cluster[0]), uuid.uuid4().hex
+    user = admin.new_user()
+    acls = service_acls(user["sasl.username"], "a channel", TOPIC=topic)
+    admin.grant(acl for acl in acls if acl.operation.name == "WRITE")
+    admin.create(topic)
+    with client_of(make(tmp_path, kafka={"main": user}, channels={"bus": {"kafka": "main", "topic": topic}})) as client:
+        client.put("/v1/endpoints/out", json={"channel": "bus"}).raise_for_status()
+        for _ in range(2):
+            client.post("/v1/endpoints/out/test").raise_for_status()
+    until(lambda: len(admin.read(topic)) == 2, "the test messages")
+    assert caplog.text.count(f"cannot check that the topic {topic} has cleanup.policy=delete") == 1
+
+
 @pytest.mark.parametrize(
     ("channel", "said"),
     [

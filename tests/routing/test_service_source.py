@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import shutil
 import sys
 import uuid
 from collections.abc import Iterator
@@ -124,6 +125,7 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
             admin.recreate(topic, partitions=2)
             admin.send(topic, [(f"n{number}", "<order/>") for number in range(10)])
             until(lambda: len(stored(service)) == 12, "all of the new topic")
+    assert f"the topic {topic} was re-created" in caplog.text
     assert "s3cret" not in caplog.text
 
 
@@ -180,6 +182,40 @@ def test_only_the_first_start_skips_the_history(tmp_path: Path, cluster: tuple[s
     admin.send(topic, [("new", "<order/>")])
     with reading(tmp_path, latest, topic=topic) as (service, _):
         until(lambda: stored(service) == [("shop", "new")], "the record of the new topic")
+
+
+def test_the_store_decides_where_to_continue(
+    tmp_path: Path, cluster: tuple[str, Line], caplog: pytest.LogCaptureFixture
+) -> None:
+    """After a restore and after the group has expired, but not after an operator has set the group's offsets."""
+    admin, topic, data = Administrator(cluster[0]), uuid.uuid4().hex, tmp_path / "data"
+    admin.create(topic)
+
+    def read_up_to(key: str) -> list[str]:
+        admin.send(topic, [(key, "<order/>")])
+        end = admin.read(topic)[-1].offset() + 1
+        with reading(tmp_path, admin.cluster, topic=topic, group=topic) as (service, _):
+            until(lambda: admin.offsets(topic).get((topic, 0), (0,))[0] == end, "the offsets")
+            return [name for _, name in stored(service)]
+
+    assert read_up_to("a") == ["a"]
+    shutil.copytree(data, tmp_path / "backup")
+    assert read_up_to("b") == ["a", "b"]
+    assert "the store lacks" not in caplog.text
+    shutil.rmtree(data)
+    (tmp_path / "backup").rename(data)
+    assert read_up_to("c") == ["a", "b", "c"]
+    assert "the store lacks the records from offset 1 on" in caplog.text
+
+    admin.client.delete_consumer_groups([topic])[topic].result()
+    assert read_up_to("d") == ["a", "b", "c", "d"]
+    assert "duplicates dropped" not in caplog.text
+
+    admin.send(topic, [("skipped", "<order/>")])
+    admin.commit(topic, [clients.TopicPartition(topic, 0, 5)])
+    assert read_up_to("e") == ["a", "b", "c", "d", "e"]
+    assert read_up_to("a") == ["a", "b", "c", "d", "e"]
+    assert f"kafka:main/{topic}: duplicates dropped: 1." in caplog.text
 
 
 def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> None:

@@ -39,6 +39,7 @@ __all__ = [
     "LOG",
     "OFFSET_BEGINNING",
     "WAIT_S",
+    "ConfigResource",
     "Consumer",
     "KafkaError",
     "KafkaException",

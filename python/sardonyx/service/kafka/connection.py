@@ -85,6 +85,18 @@ class Connection:
         self._last_error = None
         return Topic(str(found.topic_id), len(found.partitions))
 
+    def cleanup_policy(self, topic: str) -> str | None:
+        """For `call`, after `describe`. None without the ACL `DescribeConfigs`. Raises `KafkaException`."""
+        resource = clients.ConfigResource("topic", topic)
+        asked = self._admin.describe_configs([resource], request_timeout=CHECK_SECONDS)
+        try:
+            entry = asked[resource].result(2 * CHECK_SECONDS).get("cleanup.policy")
+        except KafkaException as failure:
+            if failure.args[0].code() in (*clients.DENIED, KafkaError._UNSUPPORTED_FEATURE):
+                return None
+            raise
+        return None if entry is None else str(entry.value)
+
     def _note(self, error: KafkaError) -> None:
         if error.code() != KafkaError._ALL_BROKERS_DOWN:
             self._last_error = error.str().partition(" (after ")[0]

@@ -56,5 +56,6 @@ class WriterPool:
 
     def _new(self) -> tuple[Connection, Writer]:
         connection = Connection(self._cluster)
-        self._all.append((connection, Writer(connection, f"{self._id}/{len(self._all)}" if self._all else self._id)))
+        transactional_id = f"{self._id}/{len(self._all)}" if self._all else self._id
+        self._all.append((connection, Writer(connection, transactional_id, refuses_compaction=True)))
         return self._all[-1]

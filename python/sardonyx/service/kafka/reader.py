@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 
 from sardonyx.errors import SettingsError
 from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
+from sardonyx.routing.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.records import Received
 from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection, Topic
 
@@ -34,23 +35,30 @@ class Reader:
         self._committed: dict[int, int] = {}
         self._checked_at = self._committed_at = 0.0
 
-    def open(self, skips_history: bool = False) -> None:
-        """Go to the committed offsets; without any, to the oldest record, or to the end if it `skips_history`."""
+    @property
+    def position(self) -> tuple[str, dict[int, int]]:
+        """The topic's id, and the offsets that `commit` would commit. Any thread may ask between two calls."""
+        return self._topic.topic_id, dict(self._offsets)
+
+    def open(self, skips_history: bool = False, stored: Mapping[str, Mapping[int, int]] | None = None) -> None:
+        """Go to the committed offsets; without any, to the oldest record, or to the end if it `skips_history`.
+
+        `stored` has, by topic id, the offsets up to which the caller has the records. They replace committed offsets
+        that are missing or further ahead, except those that an operator has set with Kafka's tools.
+        """
         self.close()
         name, topic = self._name, self._connection.describe(self._name)
-        config = self._connection.cluster.config
+        # By default, librdkafka hands out a record that was damaged on the broker's disk.
+        config = {"check.crcs": True, **self._connection.cluster.config}
         self._consumer = consumer = clients.consumer(config, self._group, enable_partition_eof=True)
         places = consumer.committed(
             [TopicPartition(name, number) for number in range(topic.partitions)], clients.WAIT_S
         )
         if error := next((each.error for each in places if each.error), None):
             raise KafkaException(error)
-        known = {
-            each.partition: each.offset
-            for each in places
-            # The metadata names the topic's id, except in offsets that somebody else has set.
-            if each.offset >= 0 and (each.metadata or topic.topic_id) == topic.topic_id
-        }
+        if stored and topic.topic_id not in stored:
+            LOG.warning("the topic %s was re-created; records of the former one that were unread are lost", name)
+        known = self._starts(places, topic.topic_id, (stored or {}).get(topic.topic_id, {}))
         if skips_history and not known:
             known = {each.partition: consumer.get_watermark_offsets(each, clients.WAIT_S)[1] for each in places}
         positions = {each.partition: known.get(each.partition) for each in places}
@@ -60,11 +68,25 @@ class Reader:
         self.commit()  # fails before anything is read if the group is another application's
         consumer.assign(starts)
 
+    def _starts(self, committed: list[TopicPartition], topic_id: str, stored: Mapping[int, int]) -> dict[int, int]:
+        starts = dict(stored)
+        # The metadata names the topic's id, except in offsets that somebody else has set.
+        valid = [each for each in committed if each.offset >= 0 and (each.metadata or topic_id) == topic_id]
+        for each in valid:
+            if each.metadata and stored.get(each.partition, each.offset) < each.offset:
+                LOG.warning(
+                    "%s, partition %d: the store lacks the records from offset %d on, as after a restore; reading "
+                    "them again", self._name, each.partition, stored[each.partition],
+                )  # fmt: skip
+            else:
+                starts[each.partition] = each.offset
+        return starts
+
     def take(self) -> list[Received]:
         """The next committed records; none if none arrives soon."""
         if time.monotonic() - self._checked_at > CHECK_SECONDS:
             if self._connection.describe(self._name) != self._topic:
-                self.open()
+                self.open(stored=dict([self.position]))
             self._checked_at = time.monotonic()
         assert self._consumer is not None
         records: list[Received] = []
