@@ -40,7 +40,14 @@ def insert(name: str) -> str:
     return f"INSERT INTO document (document_id, stream, payload) VALUES ('{name}', 'shop', '{ORDER}')"
 
 
-def _register(store: Store) -> None:
+def dump(url: str) -> bytes:
+    """A database as SQL statements, without commands for psql."""
+    script = subprocess.run(["pg_dump", "--no-owner", "--inserts", url], check=True, capture_output=True).stdout
+    return b"\n".join(line for line in script.split(b"\n") if not line.startswith(b"\\"))
+
+
+def register(store: Store) -> None:
+    """Register `SUBSCRIPTIONS` and a subscription with a delay, and remove one."""
     store.register_many(SUBSCRIPTIONS)
     store.register_many([("late", "/order")], delay=timedelta(microseconds=1))
     store.unregister("removed")
@@ -48,7 +55,7 @@ def _register(store: Store) -> None:
 
 def _write_files(folder: Path, work: Path) -> list[str]:
     with Store(work / "store.db") as store:
-        _register(store)
+        register(store)
         for name, database in (("o1", None), ("o2", work / "copy.duckdb")):
             with closing(Matcher(store, database)) as matcher:
                 store.publish([Document(name, ORDER, "shop"), Document(f"bad-{name}", "<order>")], matcher)
@@ -77,7 +84,7 @@ async def _deliver_one(url: str, work: Path) -> None:
 def _write_postgresql(folder: Path, url: str, work: Path) -> list[object]:
     asyncio.run(_deliver_one(url, work))
     with Store(url) as store:
-        _register(store)
+        register(store)
         install(store)
         # The older transaction draws the greater numbers.
         with psycopg.connect(url, autocommit=True) as newer:
@@ -88,9 +95,7 @@ def _write_postgresql(folder: Path, url: str, work: Path) -> list[object]:
             newer.execute(insert("o3"))
             newer.execute("INSERT INTO document (document_id, payload) VALUES ('bad', '<order>')")
         heard: list[object] = [[position, each.notification_id] for position, each in listen(store, timeout=1)]
-    dump = subprocess.run(["pg_dump", "--no-owner", "--inserts", url], check=True, capture_output=True).stdout
-    without_psql_commands = b"\n".join(line for line in dump.split(b"\n") if not line.startswith(b"\\"))
-    (folder / "postgresql.sql.xz").write_bytes(lzma.compress(without_psql_commands))
+    (folder / "postgresql.sql.xz").write_bytes(lzma.compress(dump(url)))
     return heard
 
 

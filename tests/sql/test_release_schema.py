@@ -1,0 +1,68 @@
+"""A store that release 9a070ee wrote into a schema (tests/releases/writers/sql_schema.py) opens whole, and goes on."""
+
+from __future__ import annotations
+
+import json
+import lzma
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from sardonyx import Document
+from sardonyx.relational import Matcher, install, listen, update
+from sardonyx.relational.installation import Position
+from sardonyx.store import Store
+from tests.releases.writers.sql import ORDER, SUBSCRIPTIONS
+from tests.releases.writers.sql_schema import BEYOND_XPATH_1, MEMO, SCHEMA, insert
+from tests.sql.test_embedded import notified
+from tests.support.databases import empty_database, sql
+
+FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures" / "9a070ee" / "sql"
+MATCHES = ["big", "open", "shop", "swiss"]
+
+
+def unpacked(name: str) -> bytes:
+    return lzma.decompress((FIXTURES / f"{name}.xz").read_bytes())
+
+
+@pytest.fixture
+def installed(server: str) -> str:
+    """The release's installation, on a server that has reached its transaction ids."""
+    url = empty_database(server)
+    sql(url, unpacked("postgresql.sql").decode())
+    ((behind,),) = sql(url, f'SELECT max(transaction::text::bigint) - txid_current() FROM "{SCHEMA}".notification')
+    sql(url, *["SELECT txid_current()"] * max(1, behind))
+    return url
+
+
+@pytest.mark.parametrize("reinstalls", [False, True])
+def test_in_database_matching_goes_on_from_every_position(installed: str, reinstalls: bool) -> None:
+    positions, ids = zip(*json.loads((FIXTURES / "expected.json").read_text())["listen"], strict=True)
+    with Store(installed, schema=SCHEMA) as store:
+        assert notified(store) == {"o1": MATCHES, "o2": MATCHES, "m1": ["integer", "words"]}
+        assert sql(installed, f'SELECT document, kind FROM "{SCHEMA}".dead_letter') == [(2, "not_well_formed")]
+        stored = sql(installed, f'SELECT subscription_id, query FROM "{SCHEMA}".subscription')
+        expected = [(each.subscription_id, each.query) for each in (*SUBSCRIPTIONS[:-1], *BEYOND_XPATH_1)]
+        assert sorted(stored) == sorted([*expected, ("late", "/order")])
+        if reinstalls:
+            install(store)
+        store.register_many([("total", "//@total")])
+        update(store)
+        assert sql(installed, insert("o3"), f'SELECT "{SCHEMA}".match_waiting()') == [(3,)]
+        assert notified(store)["o3"] == sorted([*MATCHES, "late", "total"])
+        new = [each.notification_id for _, each in store.notifications(after=len(ids))]
+        for read, position in enumerate(positions, 1):
+            heard = [each.notification_id for _, each in listen(store, Position(*position), timeout=0)]
+            assert heard == [*ids[read:], *new]
+    assert sql(installed, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'") == [(0,)]
+
+
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_a_matcher_continues_with_the_matching_tables(installed: str, tmp_path: Path, has_copy: bool) -> None:
+    (copy := tmp_path / "copy.duckdb").write_bytes(unpacked("copy.duckdb"))
+    documents = [Document("order", ORDER, "shop"), Document("memo", MEMO), Document("other", "<memo n='1'>salt</memo>")]
+    with Store(installed, schema=SCHEMA) as store:
+        store.register_many([("memos", "/memo")])
+        with closing(Matcher(store, copy if has_copy else None, schema=SCHEMA)) as matcher:
+            assert matcher.match_batch(documents).ids() == [MATCHES, ["integer", "memos", "words"], ["memos"]]
