@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
@@ -49,6 +50,7 @@ _SHORT_POLL_SECONDS = 0.1
 """Behind a pooler, where LISTEN does not work, and while waiting for a transaction to end."""
 _GRACE_SECONDS = 2.0
 """However short the timeout, committed notifications that are held back are awaited for so long."""
+_log = logging.getLogger("sardonyx")
 
 
 def check_listening(catalog: Catalog) -> None:
@@ -68,7 +70,8 @@ def listen(
 
     It waits for `timeout` seconds (None: indefinitely) for the next notification, and then ends. Keep the position of
     the last one to resume there after a restart. An open transaction that has made notifications in this store holds
-    later ones back, with a warning in the log. Each call has its own connection; use its iterator from one thread.
+    later ones back, with a warning in the log. The log also says if the service's retention has deleted notifications
+    after the position. Each call has its own connection; use its iterator from one thread.
 
     Raises `SettingsError` where `install` was not run, and for a position that this server has not reached: one from
     before the database was restored on another.
@@ -138,6 +141,9 @@ class _Cursor:
             if self._is_by_number:
                 raise
             self._has_ordered_numbers = False
+        self._store_table = catalog.namespace.qualified("store")
+        self._reported_up_to = 0
+        self._report_deleted()
         if self._is_by_number:
             # After an older backup was restored, newer transactions draw the same numbers again.
             self._number = self._last(f"number <= {self._number} AND transaction <= '{self._transaction}'")
@@ -149,10 +155,13 @@ class _Cursor:
         return self._by_number(end) if self._is_by_number else self._by_transaction(end)
 
     def _by_number(self, end: int) -> list[tuple[Position, _Row]]:
-        found = []
+        found, is_checked = [], False
         for transaction, number, *fields in self._select(f"number > {self._number}", "number"):
             if number > max(end, self._number + 1):
                 break
+            if number > self._number + 1 and not is_checked:
+                is_checked = True
+                self._report_deleted()
             self._transaction, self._number = max(self._transaction, transaction), number
             found.append((Position(_BY_NUMBER + self._transaction, number), _Row(*fields)))
         return found
@@ -170,6 +179,16 @@ class _Cursor:
         if rows:
             self._transaction, self._number = rows[-1][:2]
         return [(Position(transaction, number), _Row(*fields)) for transaction, number, *fields in rows]
+
+    def _report_deleted(self) -> None:
+        """Warn if retention has overtaken the cursor. `START` asks only for what is left."""
+        ((deleted_up_to,),) = self._execute(f"SELECT deleted_up_to FROM {self._store_table}")
+        if self._number and deleted_up_to > max(self._number, self._reported_up_to):
+            _log.warning(
+                "listen: notifications between the numbers %d and %d were deleted before they were read; raise the "
+                "service's keep_days", self._number + 1, deleted_up_to,
+            )  # fmt: skip
+        self._reported_up_to = deleted_up_to
 
     def _last(self, condition: str) -> int:
         return int(self._execute(f"SELECT coalesce(max(number), 0) FROM {self._table} WHERE {condition}")[0][0])

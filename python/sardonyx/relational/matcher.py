@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import threading
 import time
@@ -32,6 +33,8 @@ __all__ = ["Matcher", "StepReport"]
 _DOCUMENTS = 10_000
 """Documents that are matched at a time."""
 
+_log = logging.getLogger("sardonyx")
+
 _DECIDED = pa.schema({"document": pa.int64(), "number": pa.int64()})
 
 
@@ -52,12 +55,12 @@ class StepReport:
 class Matcher:
     """Matches a store's subscriptions in SQL: in its own database, or in a copy for large batches.
 
-    `database` is None for the store's own (SQLite or PostgreSQL), `"duckdb"` for a copy in memory, the path of a
-    DuckDB file, or a `SparkSession`. SQL finds candidates; what it cannot decide, the core does. So the results are
-    those of a `Broker`, except for joins, which are in `refused`. Changes of the store are applied before documents are
+    `database` is None for the store's own (SQLite or PostgreSQL), `"duckdb"` for a copy in memory, the path of a DuckDB
+    file, or a `SparkSession`. SQL finds candidates; what it cannot decide, the core does. So the results are those of a
+    `Broker`, except for joins, which are logged and in `refused`. Changes of the store are applied before documents are
     matched. While another process writes for longer than a second, `match_batch` leaves the latest changes for the next
-    time; `publish_many` waits. Remove the DuckDB file when you restore the store from a backup. All methods are
-    thread-safe; one batch is matched at a time.
+    time, with a warning; `publish_many` waits. Remove the DuckDB file when you restore the store from a backup. All
+    methods are thread-safe; one batch is matched at a time.
 
     `schema` is where the tables go in a DuckDB file (by default `main`); in the store's own database they are in the
     store's schema. Raises `SettingsError`, and writes nothing, if an object of the user's has a name that they need.
@@ -88,6 +91,7 @@ class Matcher:
             raise
         self._matching = threading.Lock()
         self._seen: tuple[int, ...] = (0, 0)
+        self._joins_reported_up_to = 0
         self._shredder = Shredder(self._reader, settings.limits)
         self._verifier = Verifier(self._reader, settings)
 
@@ -203,6 +207,17 @@ class Matcher:
         elif self._seen[0] != version:
             self._verifier.forget(self._changed(self._seen[0]))
         self._seen = (version, paths)
+        if version > self._joins_reported_up_to:
+            self._report_joins(self._joins_reported_up_to)
+            self._joins_reported_up_to = version
+
+    def _report_joins(self, since: int) -> None:
+        """Warn of the joins that were registered after a version."""
+        ((count, first),) = self._ask_store(
+            f"SELECT count(*), min(subscription_id) FROM subscription WHERE version > {since} AND language = 'xscl'"
+        )
+        if count:
+            _log.warning("joins that a Matcher leaves out: %d, such as %r; match them with a Broker", count, first)
 
     def _changed(self, since: int) -> list[int]:
         """The numbers of the subscriptions that were removed or registered after a version."""
@@ -210,11 +225,14 @@ class Matcher:
             f"SELECT subscription FROM unregistered WHERE version > {since} "
             f"UNION ALL SELECT number FROM subscription WHERE version > {since}"
         )
+        return [number for (number,) in self._ask_store(select)]
+
+    def _ask_store(self, select: str) -> Sequence[Any]:
         if self._reader.has_store:
             # A second connection could wait for a writer that waits for this one.
-            return [number for (number,) in self._reader.execute(select)]
+            return self._reader.execute(select)
         with self._store.reading() as connection:
-            return list(connection.exec_driver_sql(select).scalars())
+            return connection.exec_driver_sql(select).all()
 
     def _match_part(
         self,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 
 import numpy as np
 import pyarrow as pa
@@ -28,6 +28,7 @@ _PATIENCE = 1.0
 """So many seconds documents wait for another process that changes the tables; then the tables are used as they are."""
 _UNUSED = 1000
 """So many subscriptions have to be removed, at least, before unused conditions are looked for."""
+_log = logging.getLogger("sardonyx")
 
 
 class MatchingTables:
@@ -75,8 +76,10 @@ class MatchingTables:
     def update_if_free(self) -> None:
         """As `update`, but does not wait for another thread that is at it, and hardly for another process."""
         if not self._updating.locked():
-            with suppress(Busy):
+            try:
                 self.update(patience=_PATIENCE)
+            except Busy:
+                _log.warning("another process is writing, so this batch misses the latest changes of the subscriptions")
 
     def refused(self) -> list[DeadLetter]:
         """The subscriptions that SQL does not match, each with the reason. It looks at all of them."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
@@ -13,11 +14,13 @@ from sardonyx.relational.filters import Integers
 from sardonyx.reports import MatchReport
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.changes import CHANGED
+from sardonyx.subscriptions.lookups import rows_with_lookups
 
 __all__ = ["Verifier"]
 
 _MOST_HELD = 200_000
 """Subscriptions that the broker holds at most, so that a population may be larger than the memory."""
+_log = logging.getLogger("sardonyx")
 
 
 class Verifier:
@@ -63,5 +66,12 @@ class Verifier:
         rows = self._connection.fetch(
             f"SELECT {columns} FROM incoming_subscription AS i JOIN subscription AS s ON s.number = i.number", CHANGED
         )
-        self._broker.register_many(rows.drop_columns(["number"]))
+        if refused := self._broker.register_many(rows.drop_columns(["number"])).refused:
+            # `Store.publish` matches filters with look-ups by itself.
+            with_lookups = {rows["subscription_id"][row].as_py() for row in rows_with_lookups(rows)}
+            if lost := [letter for letter in refused if letter.subscription_id not in with_lookups]:
+                _log.warning(
+                    "subscriptions that this Matcher cannot verify, and never matches: %d; the first is %r: %s",
+                    len(lost), lost[0].subscription_id, lost[0].message,
+                )  # fmt: skip
         self._held.update(zip(rows["number"].to_pylist(), rows["subscription_id"].to_pylist(), strict=True))

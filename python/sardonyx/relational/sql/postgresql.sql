@@ -77,6 +77,8 @@ CREATE OR REPLACE FUNCTION document_content(payload bytea) RETURNS xml LANGUAGE 
 DECLARE
     start text;
     encoding text;
+    source text;
+    content xml;
 BEGIN
     IF substring(payload FROM 1 FOR 3) = decode('efbbbf', 'hex') THEN
         payload := substring(payload FROM 4);
@@ -90,13 +92,37 @@ BEGIN
         WHEN 'us-ascii' THEN 'UTF8' WHEN 'ascii' THEN 'UTF8' WHEN 'gb2312' THEN 'GBK' WHEN 'ibm866' THEN 'WIN866'
         WHEN 'ks_c_5601-1987' THEN 'UHC' ELSE regexp_replace(encoding, '^cp(?=125[0-8]$)', 'windows-', 'i')
     END;
-    RETURN xmlparse(DOCUMENT convert_from(payload, coalesce(encoding, 'UTF8')));
+    source := convert_from(payload, coalesce(encoding, 'UTF8'));
+    content := xmlparse(DOCUMENT source);
+    IF strpos(source, '<![CDATA[') = 0 OR strpos(source, '<!ENTITY') > 0 THEN
+        RETURN content;
+    END IF;
+    -- To libxml2 a CDATA section is a text node of its own, whereas XPath joins it with the text around it. So the
+    -- sections are written as escaped text, unless something that only looks like the start of one is in the way.
+    IF strpos(source, '<!--') > 0 OR strpos(substr(source, 2), '<?') > 0 THEN
+        IF xpath_exists('(//comment() | //processing-instruction())[contains(., "<![CDATA[")]', content) THEN
+            RETURN content;
+        END IF;
+    END IF;
+    RETURN xmlparse(DOCUMENT (
+        SELECT string_agg(CASE
+            WHEN p.place = p.pieces THEN p.piece
+            WHEN p.opening = 0 THEN p.piece || ']]>'
+            ELSE left(p.piece, p.opening - 1) || replace(replace(replace(replace(
+                substr(p.piece, p.opening + 9), '&', '&amp;'), '<', '&lt;'), '>', '&gt;'), ']', '&#93;')
+        END, '' ORDER BY p.place)
+        FROM (
+            SELECT k.piece, k.place, strpos(k.piece, '<![CDATA[') AS opening, count(*) OVER () AS pieces
+            FROM unnest(string_to_array(source, ']]>')) WITH ORDINALITY AS k (piece, place)
+        ) AS p
+    ));
 END
 $$;
 
 -- number() of XPath 1.0; null for what is no number. A plain cast would take '1e3', and fail for ''.
 CREATE OR REPLACE FUNCTION xpath_number(value text) RETURNS double precision LANGUAGE sql IMMUTABLE AS $$
-    SELECT CASE WHEN length(value) < 300 AND value ~ E'^[ \t\r\n]*-?([0-9]+([.][0-9]*)?|[.][0-9]+)[ \t\r\n]*$'
+    SELECT CASE WHEN (length(value) < 300 OR length(btrim(value, E' \t\r\n')) < 300)
+        AND value ~ E'^[ \t\r\n]*-?([0-9]+([.][0-9]*)?|[.][0-9]+)[ \t\r\n]*$'
         THEN btrim(value, E' \t\r\n')::double precision + 0.0 END
 $$;
 
@@ -160,9 +186,28 @@ DECLARE
     node record;
     element_paths text[] := '{}';
     step text;
+    content xml;
+    markup text;
 BEGIN
+    content := document_content(payload);
+    -- libxml2 leaves out the text of an entity that only an external DTD or file could give.
+    IF position('<!DOCTYPE'::bytea IN payload) > 0 THEN
+        markup := regexp_replace(content::text, '<![[]CDATA[[].*?]]>', '', 'g');
+        markup := regexp_replace(markup, '<!--.*?-->', '', 'g');
+        markup := regexp_replace(markup, '<[?].*?[?]>', '', 'g');
+        RETURN QUERY
+        SELECT NULL::text, format('the text of the entity ''%s'' is not in the document', u.name[1]), 'unread_entity'
+        FROM regexp_matches(markup, '&([^#;&<>="''[:space:]]+);', 'g') AS u (name)
+        WHERE u.name[1] NOT IN ('amp', 'lt', 'gt', 'quot', 'apos') AND u.name NOT IN (
+            SELECT regexp_matches(markup, '<!ENTITY[[:space:]]+([^%[:space:]]+)[[:space:]]+["'']', 'g')
+        )
+        LIMIT 1;
+        IF FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
     FOR node IN
-        SELECT * FROM XMLTABLE(selected PASSING document_content(payload) COLUMNS
+        SELECT * FROM XMLTABLE(selected PASSING content COLUMNS
             depth integer PATH 'count(ancestor::*)', is_element boolean PATH 'boolean(self::*)',
             uri text PATH 'namespace-uri(.)', name text PATH 'local-name(.)', value text PATH 'string(.)')
     LOOP
@@ -358,7 +403,17 @@ RETURNS TABLE (document bigint, number bigint, kind text, message text) LANGUAGE
 DECLARE
     one bigint;
 BEGIN
-    RETURN QUERY SELECT * FROM find_matches(documents, is_delayed, is_careful);
+    IF NOT EXISTS (SELECT 1 FROM subscription WHERE area IS NOT NULL) THEN
+        RETURN QUERY SELECT * FROM find_matches(documents, is_delayed, is_careful);
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT m.document, m.number, coalesce(m.kind, a.kind), coalesce(m.message, a.message)
+    FROM find_matches(documents, is_delayed, is_careful) AS m
+    LEFT JOIN LATERAL (
+        SELECT 'unsupported' AS kind, 'only the service can compare areas; publish the document there' AS message
+        FROM subscription AS k WHERE k.number = m.number AND k.area IS NOT NULL OFFSET 0
+    ) AS a ON true;
 EXCEPTION
     -- No document is to blame for these: a conflict, a lock that did not come in time, a full disk, missing rights.
     WHEN transaction_rollback OR invalid_transaction_state OR object_not_in_prerequisite_state OR operator_intervention
@@ -378,12 +433,23 @@ END
 $$;
 
 -- The subscriptions, as they are now, that a stored document satisfies. It makes no notifications.
-CREATE OR REPLACE FUNCTION notifications_of(document bigint) RETURNS TABLE (subscription_id text) LANGUAGE sql AS $$
-    SELECT s.subscription_id
+CREATE OR REPLACE FUNCTION notifications_of(document bigint) RETURNS TABLE (subscription_id text) LANGUAGE plpgsql AS $$
+DECLARE
+    matched text[];
+    undecided text[];
+BEGIN
+    SELECT array_agg(s.subscription_id) FILTER (WHERE m.kind IS NULL),
+        array_agg(s.subscription_id) FILTER (WHERE m.kind IS NOT NULL)
+    INTO matched, undecided
     FROM (VALUES (false), (true)) AS v (is_delayed)
     CROSS JOIN LATERAL matching_subscriptions(ARRAY[notifications_of.document], v.is_delayed, false) AS m
-    JOIN subscription AS s ON s.number = m.number
-    WHERE m.kind IS NULL
+    JOIN subscription AS s ON s.number = m.number;
+    IF undecided IS NOT NULL THEN
+        RAISE WARNING 'sardonyx: subscriptions that are undecided for document number %, and left out: %, such as %',
+            document, cardinality(undecided), quote_literal(undecided[1]);
+    END IF;
+    RETURN QUERY SELECT unnest(matched);
+END
 $$;
 
 -- It runs with the rights of whoever installed it, so that others need only those to insert documents.
@@ -398,7 +464,16 @@ DECLARE
     notifies boolean := coalesce(nullif(current_setting('sardonyx.notify', true), ''), 'on');
     earliest bigint;
     queued bigint;
+    is_outdated boolean;
+    doubtful record;
+    letters bigint := 0;
+    first_letter text;
 BEGIN
+    IF TG_OP = 'UPDATE' THEN
+        RAISE WARNING 'sardonyx: the new payload of document % is not matched', quote_literal(NEW.document_id)
+            USING HINT = 'Insert it under a new document_id, or delete the document and insert it again.';
+        RETURN NULL;
+    END IF;
     -- A process of Sardonyx that publishes has matched its documents already.
     IF current_setting('sardonyx.is_publishing', true) = 'yes'
         AND coalesce(current_setting('sardonyx.publishing_schema', true), '') IN ('', TG_TABLE_SCHEMA) THEN
@@ -415,7 +490,36 @@ BEGIN
             ORDER BY i.place;
         END LOOP;
     END IF;
-    SELECT least(m.version, s.version) INTO earliest FROM store AS s, matching_state AS m;
+    SELECT least(m.version, s.version), m.version < s.version INTO earliest, is_outdated
+    FROM store AS s, matching_state AS m;
+    IF is_outdated THEN
+        RAISE WARNING 'sardonyx: these documents are matched without the latest changes of the subscriptions'
+            USING HINT = 'Call sardonyx.relational.update(store) after each change.';
+    END IF;
+    FOR doubtful IN
+        SELECT i.document_id, i.payload, k.has_declarations, k.has_encoding FROM inserted AS i CROSS JOIN LATERAL (
+            SELECT position('<!ENTITY'::bytea IN i.payload) + position('<!ATTLIST'::bytea IN i.payload) > 0,
+                encode(substring(i.payload FROM 1 FOR 200), 'escape')
+                    ~* '^<[?]xml[^>]*[[:space:]]encoding[[:space:]]*=[[:space:]]*["''](?!utf-?8|us-ascii|ascii)'
+        ) AS k (has_declarations, has_encoding)
+        WHERE k.has_declarations OR k.has_encoding
+    LOOP
+        IF doubtful.has_declarations THEN
+            RAISE WARNING 'sardonyx: document % declares entities or attributes, so filters may miss it',
+                quote_literal(doubtful.document_id)
+                USING HINT = 'PostgreSQL reads neither default attributes nor elements in entities. Use Store.publish.';
+        END IF;
+        CONTINUE WHEN NOT doubtful.has_encoding;
+        BEGIN
+            IF length(doubtful.payload, 'UTF8') < octet_length(doubtful.payload) THEN
+                RAISE WARNING 'sardonyx: document % looks like UTF-8, but is read in the encoding that it declares',
+                    quote_literal(doubtful.document_id)
+                    USING HINT = 'Convert an xml value with format(''%s'', value), which drops the declaration.';
+            END IF;
+        EXCEPTION WHEN character_not_in_repertoire THEN
+            NULL;  -- It is not UTF-8.
+        END;
+    END LOOP;
     FOR part IN
         -- At most a thousand documents and some megabytes at a time.
         SELECT array_agg(i.number ORDER BY i.number) FROM (
@@ -425,13 +529,17 @@ BEGIN
         WITH found AS MATERIALIZED (
             SELECT * FROM matching_subscriptions(part, false, false)
         ), letter AS (
-            INSERT INTO dead_letter (document, subscription_id, kind, message)
-            SELECT f.document, s.subscription_id, f.kind, f.message
+            INSERT INTO dead_letter (document, document_id, stream, subscription_id, kind, message)
+            SELECT f.document, d.document_id, d.stream, s.subscription_id, f.kind, f.message
             FROM found AS f
+            CROSS JOIN LATERAL (
+                SELECT k.document_id, k.stream FROM document AS k WHERE k.number = f.document OFFSET 0
+            ) AS d
             LEFT JOIN LATERAL (SELECT * FROM subscription AS k WHERE k.number = f.number OFFSET 0) AS s ON true
             -- A subscription may have been removed a moment ago.
             WHERE f.kind IS NOT NULL AND (f.number IS NULL OR s.number IS NOT NULL)
             ORDER BY f.document, s.subscription_id
+            RETURNING document_id, message
         ), notified AS (
             INSERT INTO notification (document, document_id, subscription_id, endpoint)
             SELECT f.document, d.document_id, s.subscription_id, s.endpoint
@@ -441,9 +549,15 @@ BEGIN
             WHERE f.kind IS NULL ORDER BY f.document, s.subscription_id
             RETURNING document
         )
-        SELECT count(pg_notify(:channel, n.document::text)::text) INTO told
+        SELECT count(pg_notify(:channel, n.document::text)::text), letters + (SELECT count(*) FROM letter),
+            coalesce(first_letter, (SELECT format('%L: %s', l.document_id, l.message) FROM letter AS l LIMIT 1))
+        INTO told, letters, first_letter
         FROM (SELECT DISTINCT document FROM notified) AS n WHERE notifies;
     END LOOP;
+    IF letters > 0 THEN
+        RAISE WARNING 'sardonyx: new dead letters: %; the first is of document %', letters, first_letter
+            USING HINT = 'See the table dead_letter.';
+    END IF;
     -- Subscriptions with a delay are not matched here: `match_waiting` does it for many documents. Some may have got
     -- their delay since the first statement above, so this is the last one.
     INSERT INTO waiting_document (document, first_version, last_version, due_at)
@@ -503,8 +617,11 @@ BEGIN
             -- Those that were in force when the document came.
             WHERE m.number IS NULL OR (s.version <= w.last_version AND s.until_version > w.first_version)
         ), letter AS (
-            INSERT INTO dead_letter (document, subscription_id, kind, message)
-            SELECT DISTINCT f.document, f.subscription_id, f.kind, f.message FROM found AS f
+            INSERT INTO dead_letter (document, document_id, stream, subscription_id, kind, message)
+            SELECT DISTINCT f.document, d.document_id, d.stream, f.subscription_id, f.kind, f.message
+            FROM found AS f CROSS JOIN LATERAL (
+                SELECT k.document_id, k.stream FROM document AS k WHERE k.number = f.document OFFSET 0
+            ) AS d
             WHERE f.kind IS NOT NULL AND NOT EXISTS (
                 SELECT 1 FROM dead_letter AS k
                 WHERE k.document = f.document AND k.subscription_id IS NOT DISTINCT FROM f.subscription_id
@@ -569,3 +686,5 @@ REVOKE EXECUTE ON FUNCTION publish_document() FROM PUBLIC;
 
 CREATE OR REPLACE TRIGGER publish_document AFTER INSERT ON document REFERENCING NEW TABLE AS inserted
 FOR EACH STATEMENT EXECUTE FUNCTION publish_document();
+CREATE OR REPLACE TRIGGER sardonyx_payload_updated AFTER UPDATE OF payload ON document
+FOR EACH ROW WHEN (OLD.payload <> NEW.payload) EXECUTE FUNCTION publish_document();

@@ -1,0 +1,161 @@
+"""What matching in SQL cannot do, or may get wrong, is a dead letter or a warning at the time."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
+from sardonyx.relational import Matcher, install, listen, update
+from sardonyx.store import Store
+from tests.sql.test_embedded import notified
+from tests.support.databases import sql
+
+INSERT = "INSERT INTO document (document_id, stream, payload) VALUES (%s, 'shop', %s)"
+LETTERS = "SELECT document_id, stream, subscription_id, kind FROM dead_letter ORDER BY number"
+
+Warnings = Callable[..., list[str]]
+
+
+@pytest.fixture
+def installed(postgresql_store: Store) -> Store:
+    postgresql_store.register_many([("all", "/a")])
+    install(postgresql_store)
+    return postgresql_store
+
+
+@pytest.fixture
+def warnings_of(installed: Store, database: str) -> Iterator[Warnings]:
+    """Runs a statement as an application would, and returns PostgreSQL's warnings."""
+    found: list[str] = []
+    with psycopg.connect(database, autocommit=True) as connection:
+        connection.add_notice_handler(lambda notice: found.append(f"{notice.severity} {notice.message_primary}"))
+
+        def run(statement: str, *parameters: Any) -> list[str]:
+            found.clear()
+            connection.execute(statement, parameters or None)
+            return list(found)
+
+        yield run
+
+
+def test_dead_letters_name_their_documents(installed: Store, warnings_of: Warnings, database: str) -> None:
+    installed.register_many([Subscription("later", "<r>{/a}</r>", "xquery")], delay=timedelta(microseconds=1))
+    update(installed)
+    assert warnings_of(INSERT, "good", b"<a/>") == []
+    (warning,) = warnings_of("INSERT INTO document (document_id, payload) VALUES ('bad', '<a>'), ('worse', '')")
+    assert warning.startswith("WARNING sardonyx: new dead letters: 2; the first is of document 'bad': ")
+    sql(database, "SELECT match_waiting()")
+    assert sql(database, LETTERS) == [
+        ("bad", "", None, "not_well_formed"),
+        ("worse", "", None, "not_well_formed"),
+        ("good", "shop", "later", "unsupported"),
+    ]
+    (warning,) = warnings_of("SELECT notifications_of(number) FROM document WHERE document_id = 'good'")
+    assert warning.endswith("undecided for document number 1, and left out: 1, such as 'later'")
+
+
+@pytest.mark.parametrize("delay", [None, timedelta(microseconds=1)])
+def test_an_area_is_not_ignored(installed: Store, warnings_of: Warnings, database: str, delay: Any) -> None:
+    area = {"type": "Point", "coordinates": [10, 50]}
+    installed.register_many([("near", "/a"), ("other", "/b")], delay=delay)
+    sql(database, f"UPDATE subscription SET area = '{json.dumps(area)}' WHERE subscription_id <> 'all'")
+    update(installed)
+    warnings_of(INSERT, "alert", b"<a/>")
+    sql(database, "SELECT match_waiting()")
+    assert notified(installed) == {"alert": ["all"]}
+    assert sql(database, LETTERS) == [("alert", "shop", "near", "unsupported")]
+
+
+def test_a_changed_payload_and_changed_subscriptions_are_reported(installed: Store, warnings_of: Warnings) -> None:
+    upsert = f"{INSERT} ON CONFLICT (stream, document_id) DO UPDATE SET payload = excluded.payload"
+    assert [warnings_of(upsert, "d", payload) for payload in (b"<b/>", b"<b/>", b"<a/>")] == [
+        [], [], ["WARNING sardonyx: the new payload of document 'd' is not matched"],
+    ]  # fmt: skip
+    installed.register_many([("new", "/a")])
+    (warning,) = warnings_of(INSERT, "early", b"<a/>")
+    assert "without the latest changes of the subscriptions" in warning
+    update(installed)
+    assert warnings_of(INSERT, "late", b"<a/>") == []
+    assert notified(installed) == {"early": ["all"], "late": ["all", "new"]}
+
+
+def test_documents_that_may_be_misread_are_reported(warnings_of: Warnings) -> None:
+    latin = "<?xml version='1.0' encoding='ISO-8859-1'?><a>é</a>"
+    assert warnings_of(INSERT, "latin", latin.encode("latin-1")) == []
+    assert warnings_of(INSERT, "utf-8", latin.replace("ISO-8859-1", "UTF-8").encode()) == []
+    assert "'converted' looks like UTF-8" in warnings_of(INSERT, "converted", latin.encode())[0]
+    defaults = b"<!DOCTYPE a [<!ATTLIST a b CDATA 'c'>]><a/>"
+    assert "'defaults' declares entities or attributes" in warnings_of(INSERT, "defaults", defaults)[0]
+
+
+def test_text_and_entities_are_read_as_a_broker_reads_them(
+    installed: Store, warnings_of: Warnings, database: str
+) -> None:
+    queries = {
+        "all": "/a",
+        "equal": "/a[text() = 'xy']",
+        "contains": "/a[contains(text(), 'x <&]]')]",
+        "one node": "/a[count(text()) = 1]",
+        "verified": "/a[. = 'xy'][not(c)]",
+        "attribute": "/a[@b = ']]>']",
+        "number": "/a[. > 5]",
+    }
+    payloads = [
+        "<a>x<![CDATA[y]]></a>",
+        "<a b=']]>'>\n  <![CDATA[x <&]]]]>>\n</a>",
+        "<?xml version='1.0'?><!-- c --><a><![CDATA[x]]><![CDATA[y]]><?p ]]>?></a>",
+        "<a><![CDATA[<![CDATA[x <&]]]]></a>",
+        "<!-- <![CDATA[ --><a><![CDATA[xy]]></a>",
+        f"<a>{' ' * 300}7</a>",
+        "<!DOCTYPE a SYSTEM 'a.dtd'><a>gar&ccedil;on</a>",
+        "<!DOCTYPE a SYSTEM 'a.dtd'><a b='&ccedil;'/>",
+        "<!DOCTYPE a SYSTEM 'a.dtd'><a>&lt;&#231;<![CDATA[&ccedil;]]><!-- &x; --><?p &y;?></a>",
+        "<!DOCTYPE a [<!ENTITY e 'z'>]><a><b>&e;</b></a>",
+        "<!DOCTYPE a [<!ENTITY e SYSTEM 'e.txt'>]><a>&e;</a>",
+    ]
+    broker = Broker()
+    for each in (broker, installed):
+        each.register_many(list(queries.items()))
+    update(installed)
+    for payload in payloads:
+        warnings_of(INSERT, payload, payload.encode())
+    report = broker.publish_many([Document(payload, payload) for payload in payloads])
+    found = {(payload, name) for payload, names in notified(installed).items() for name in names}
+    assert found == {(each.document_id, each.subscription_id) for each in report}
+    assert {name for _, name in found} == set(queries)
+    refused = [(letter.document_id, "shop", None, "unread_entity") for letter in report.dead_letters]
+    assert (sql(database, LETTERS), len(refused)) == (refused, 3)
+
+
+def test_a_listener_hears_of_deleted_notifications(
+    installed: Store, warnings_of: Warnings, database: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    for name in "abc":
+        warnings_of(INSERT, name, b"<a/>")
+    first, second, _ = (position for position, _ in listen(installed, timeout=0))
+    # As the service's retention does.
+    sql(database, "DELETE FROM document WHERE document_id < 'c'", "UPDATE store SET deleted_up_to = 2")
+    for after in ((), (second,)):
+        assert [each.document_id for _, each in listen(installed, *after, timeout=0)] == ["c"]
+    assert "deleted" not in caplog.text
+    assert [each.document_id for _, each in listen(installed, first, timeout=0)] == ["c"]
+    assert caplog.text.count("between the numbers 2 and 2 were deleted before they were read") == 1
+
+
+@pytest.mark.parametrize("copy", [None, "duckdb"])
+def test_a_matcher_names_what_it_leaves_out(copy: str | None, caplog: pytest.LogCaptureFixture) -> None:
+    with Store() as store:
+        join = Subscription("pair", "/a[b->x] JOIN{x = y, 1 h} /c[b->y]", "xscl")
+        store.register_many([join, ("long", "/a[not(a-rather-long-name)]"), ("short", "/a[not(b)]")])
+        with closing(Matcher(store, copy, BrokerSettings(limits=Limits(query_bytes=20)))) as matcher:
+            for _ in range(2):
+                assert matcher.match_batch(["<a/>"]).ids() == [["short"]]
+    assert caplog.text.count("joins that a Matcher leaves out: 1, such as 'pair'") == 1
+    assert caplog.text.count("cannot verify, and never matches: 1; the first is 'long'") == 1
