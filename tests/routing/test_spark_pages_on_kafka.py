@@ -76,7 +76,7 @@ def test_the_kafka_writer_replaces_write(servers, tmp_path):
 def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("alerts")
-    whole, source, _ = map(yaml.safe_load, blocks("spark-operations.md", "yaml", servers))
+    whole, source, *_ = map(yaml.safe_load, blocks("spark-operations.md", "yaml", servers))
     (tmp_path / "pipeline.yaml").write_text(yaml.safe_dump(whole | source))
     (tmp_path / "subscriptions.yaml").write_text("- {id: big, query: '/order[@total > 100]'}\n")
 

@@ -211,15 +211,21 @@ def test_delta_skips_no_new_documents_after_an_older_checkpoint_is_restored(tmp_
 
 
 INTO_KAFKA = """
+from pathlib import Path
 from sardonyx.spark import PipelineSettings, run_pipeline
 from sardonyx.spark.sites.runner import CONNECTOR
 
 options = {"kafka.bootstrap.servers": servers}
 sink = {"format": "kafka", "options": options | {"topic": "results"}}
 places = {"source": f"{folder}/in", "subscriptions": f"{folder}/copy.xq", "checkpoint": f"{folder}/state"}
-run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places))
+report = lambda batch: print("oversized", batch.counts["oversized_records"], "of", batch.counts["notifications"])
+run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places), report)
 for record in SparkSession.active().read.format("kafka").options(**options, subscribe="results").load().collect():
     print(record.value.decode())
+for commit in Path(folder, "state", "commits").iterdir():
+    commit.unlink()
+run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places), report)
+run_pipeline(PipelineSettings(sink=sink, spark=CONNECTOR, **places | {"checkpoint": None}), report)
 """
 
 
@@ -243,3 +249,5 @@ def test_a_result_too_large_for_kafka_is_a_dead_letter(tmp_path):
     found = sorted((row["document_id"], "result" in row, row.get("error", {}).get("kind")) for row in rows)
     assert found == [("fits", True, None), ("large", False, "limit")]
     assert "starts at batch 0" in done.stderr
+    assert done.stdout.count("oversized 1 of 2") == 3, "the stream, its replay, and a single run"
+    assert done.stderr.count("batch 0 is replayed, so the kafka sink may get its rows twice") == 1

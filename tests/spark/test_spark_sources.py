@@ -8,6 +8,7 @@ import socket
 import sqlite3
 import traceback
 from contextlib import closing
+from datetime import timedelta
 
 import pytest
 
@@ -94,6 +95,19 @@ def test_the_changes_of_a_store_are_followed(tmp_path, by_url):
         store.unregister("1")
         store.register_many([("2", "/b")])
         assert matched(followed) == ["3"]
+
+
+def test_a_delayed_subscription_of_a_store_is_reported_once(spark, tmp_path, caplog):
+    batch = spark.createDataFrame([("1", "<a/>")], "id string, payload string")
+    with Store(tmp_path / "store.db") as store:
+        store.register_many([("now", "/a")])
+        each = match_each_batch(store, tmp_path / "state", lambda *_: None, payload="payload", document_id="id")
+        each(batch, 0)
+        assert "leaves out" not in caplog.text
+        store.register_many([("later", "/a")], delay=timedelta(hours=1))
+        each(batch, 1)
+        each(batch, 2)
+    assert caplog.text.count("has delayed subscriptions or joins of tenants (1), which Spark leaves out") == 1
 
 
 def test_a_missing_store_is_not_created_and_leaves_the_former_subscriptions(tmp_path):

@@ -173,7 +173,8 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
             context.exit(codes.INTERRUPTED)
     if not as_json:
         click.echo(f"in all: {counted(totals)}", err=True)
-    refused += sum(totals.get(name, 0) for name in ("dead_letters", "join_dead_letters", "undecided_pairs"))
+    faults = ("dead_letters", "join_dead_letters", "undecided_pairs", "oversized_records")
+    refused += sum(totals.get(name, 0) for name in faults)
     context.exit(codes.REFUSED if refused else codes.FOUND)
 
 
@@ -263,4 +264,6 @@ def counted(counts: Mapping[str, int]) -> str:
     ]
     if undecided := counts.get("undecided_pairs"):
         parts.append(common.counted(undecided, "undecided pair"))
+    if oversized := counts.get("oversized_records"):
+        parts.append(f"{common.counted(oversized, 'result')} too large for Kafka")
     return ", ".join(parts)

@@ -10,7 +10,9 @@ from contextlib import contextmanager
 import sqlalchemy as sa
 
 from sardonyx.errors import SettingsError, SubscriptionFileError
+from sardonyx.store import tables
 from sardonyx.store.db.catalog import Catalog
+from sardonyx.store.db.database import has_tenants
 from sardonyx.store.db.schema import check_not_newer, has_store
 from sardonyx.store.store import Store
 from sardonyx.system.locations import redacted
@@ -44,6 +46,15 @@ class StoreReader:
             yield self._store
         except sa.exc.SQLAlchemyError as error:
             raise SubscriptionFileError(f"{self.name}: {getattr(error, 'orig', error)}") from None
+
+    def count_matched_apart(self) -> int:
+        """How many active subscriptions an index of the store lacks: delayed ones, and tenants' isolated joins."""
+        known = tables.subscription.c
+        is_apart: sa.ColumnElement[bool] = known.delay_seconds.is_not(None)
+        with self.opened() as store, store.reading() as connection:
+            if has_tenants(connection):
+                is_apart = known.suspended_at.is_(None) & (is_apart | known.is_isolated.is_not(None))
+            return connection.scalar(sa.select(sa.func.count()).where(is_apart)) or 0
 
     def _open(self, given: str) -> Store:
         missing = SettingsError(f"{self.name} does not exist: check the URL, and on PostgreSQL its ?schema=NAME")

@@ -33,7 +33,7 @@ from sardonyx.spark.pipeline.advice import SHARED_TIMES, JoinAdvice, lossy_optio
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.skipped import OpenedFiles, SkippedFiles
-from sardonyx.spark.pipeline.writing import open_sink
+from sardonyx.spark.pipeline.writing import Sink, open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -71,7 +71,8 @@ class BatchReport:
     generation: int
     """The generation of the subscriptions."""
     counts: dict[str, int]
-    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters`.
+    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters` and
+    `oversized_records` (counted results that were too large for Kafka, and were written as dead letters).
     With `prefilter`: `documents`, `handed_over` and `dead_letters`."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
@@ -199,7 +200,7 @@ def _run_once(
             _ensure_observed(results, counts)
 
     _cancellable(spark, write, hooks.poll)
-    report = _report(0, matches, counts, joined, started, {}, advice)
+    report = _report(0, matches, counts, joined, started, {}, advice, sink)
     hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
     _warn_if_empty(report, settings)
@@ -310,7 +311,7 @@ def _run_stream(
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
-        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice)
+        report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
         each.checkpoint.record_written(batch_id, report.counts["documents"])
@@ -322,6 +323,10 @@ def _run_stream(
         with busy:
             if prefilter is None:
                 sink.claim()
+            if batch_id <= last_begun and (prefilter is not None or sink.repeats_replays):
+                _LOG.warning(
+                    "batch %s is replayed, so the %s sink may get its rows twice", batch_id, settings.sink.format
+                )
             hooks.batch(each, batch, batch_id)
 
     spark = documents.sparkSession
@@ -340,6 +345,7 @@ def _run_stream(
         )
         each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more)
     each.checkpoint.check_start()
+    last_begun = each.checkpoint.last_batch
     _keep_purpose(each.checkpoint, prefilter is not None)
     if prefilter is None:
         sink = open_sink(spark, settings, each.checkpoint)
@@ -451,8 +457,10 @@ def _report(
     started: float,
     joins: dict[str, Any],
     advice: JoinAdvice,
+    sink: Sink,
 ) -> BatchReport:
     numbers = {**counts.get, "joined": 0}
+    numbers |= {"oversized_records": sink.oversized_records} if sink.oversized_records else {}
     if joined is not None:
         totals = ("count_if(error IS NULL)", "count(error)", "count_if(error.kind = 'late_document')")
         numbers["joined"], failed, late = joined.selectExpr(*totals).collect()[0]

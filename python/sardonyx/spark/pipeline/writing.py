@@ -115,6 +115,13 @@ class Sink:
     def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
         self._settings = settings
         self._checkpoint = checkpoint
+        self.oversized_records = 0
+        """How many rows of the last batch were too large for Kafka, and became dead letters."""
+
+    @property
+    def repeats_replays(self) -> bool:
+        """Whether a batch that is written again is in the sink twice."""
+        return self._settings.format not in ("console", "delta", "noop")
 
     def claim(self) -> None:
         """Make sure that the sink is this run's, before a batch is pinned."""
@@ -126,7 +133,23 @@ class Sink:
             results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
             results.show(**{"truncate": False, **sink.options})  # type: ignore[arg-type]
             return
-        writer = (_as_messages(results, sink.options) if sink.format == "kafka" else results).write
+        if sink.format != "kafka":
+            self._save(results, batch_id)
+            return
+        records = _as_messages(results, sink.options).persist()
+        try:
+            self.oversized_records = records.selectExpr("count_if(is_oversized)").collect()[0][0]
+            self._save(records.drop("is_oversized"), batch_id)
+        finally:
+            records.unpersist()
+        if self.oversized_records:
+            _LOG.warning(
+                "batch %s: dead letters replace %s of its results, because %s",
+                batch_id, self.oversized_records, kafka_record_bytes(sink.options)[1],
+            )  # fmt: skip
+
+    def _save(self, rows: DataFrame, batch_id: int) -> None:
+        sink, writer = self._settings, rows.write
         if self._checkpoint is not None:
             writer = writer.mode("append")
             if sink.format == "delta":
@@ -145,6 +168,11 @@ class _BatchDirectories(Sink):
         self._directory = directory
         self._claimed = False
         self._owner = self._checked_owner()
+
+    @property
+    def repeats_replays(self) -> bool:
+        """A replay replaces the directory of its batch."""
+        return False
 
     def _checked_owner(self) -> Owner:
         """This run as the owner; raises `SettingsError` unless every batch in the directory is its own."""
@@ -233,4 +261,5 @@ def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
     return records.select(
         sf.when(fits, sf.col("key")).otherwise(ids[0]).alias("key"),
         sf.when(fits, sf.col("value")).otherwise(letter).alias("value"),
+        (~fits).alias("is_oversized"),
     )

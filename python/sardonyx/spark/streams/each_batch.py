@@ -17,7 +17,7 @@ from sardonyx.generations import clean, pin, pinned_arrival, unpin
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher, as_timestamp
-from sardonyx.spark.column.population import given_joins, given_limits
+from sardonyx.spark.column.population import Population, given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
@@ -150,6 +150,7 @@ class EachBatch:
         elif joins is not None:
             self._joins = BatchJoins(self._followed.directory, self._home, joins, limits, self._rule)
         self._column: tuple[tuple[Matcher, SparkSession], Column] | None = None
+        self._population: Population | None = None
         self.matcher: Matcher | None = None
         """What matched the last batch."""
         self.problem: str | None = None
@@ -192,15 +193,16 @@ class EachBatch:
         return self._column[1]
 
     def _process(self, batch: DataFrame, batch_id: int) -> None:
-        _, self.problem = self._followed.refresh()
+        latest, self.problem = self._followed.refresh()
         if self.problem is not None:
             _LOG.warning(self.problem)
         generation = pin(self._followed.directory, self._home, batch_id)
-        if self.matcher is None or self.matcher.generation != generation:
-            population = self._followed.population(generation)
+        # A change that only adds what is refused or left out gives the same generation, with new warnings.
+        population = latest if latest.generation == generation else self._followed.population(generation)
+        if self.matcher is None or population != self._population:
             for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
                 _LOG.warning(problem)
-            self.matcher = Matcher(population, self._limits, self._rule, transient=True)
+            self._population, self.matcher = population, Matcher(population, self._limits, self._rule, transient=True)
         joins, index = self._joins, self.matcher.index
         if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
             joins = None

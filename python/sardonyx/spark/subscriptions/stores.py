@@ -43,9 +43,13 @@ class StoreSource(Source):
         index = self._index
         latest = {letter.subscription_id: letter for letter in index.refused}
         index.refused = [letter for name, letter in latest.items() if name not in index.broker]
-        warning = f"{self.name} has subscriptions with an area, which Spark ignores: they match by their query alone"
-        warnings = (warning,) if self._has_areas else ()
-        return Built((self._identity, index.version), index.broker, tuple(index.refused), warnings)
+        warnings = []
+        if self._has_areas:
+            warnings.append("has subscriptions with an area, which Spark ignores: they match by their query alone")
+        if left_out := self._reader.count_matched_apart():
+            warnings.append(f"has delayed subscriptions or joins of tenants ({left_out:,}), which Spark leaves out")
+        told = tuple(f"{self.name} {warning}; with prefilter, the service matches them" for warning in warnings)
+        return Built((self._identity, index.version), index.broker, tuple(index.refused), told)
 
     def _note_areas(self, areas: Mapping[str, str | None]) -> None:
         self._has_areas |= any(areas.values())
