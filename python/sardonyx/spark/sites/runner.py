@@ -116,7 +116,12 @@ class SparkRunner:
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
         self._joins = BatchJoins(
-            self._home / "population", self._home, broker.joins, settings.limits, settings.notification_ids
+            self._home / "population",
+            self._home,
+            broker.joins,
+            settings.limits,
+            settings.notification_ids,
+            optional_timestamps=True,
         )
         self._inputs: list[Input] = []
         self._offsets: dict[str, dict[int, int]] = {}
