@@ -390,7 +390,7 @@ impl Walk<'_> {
                     F::CurrentDate | F::AdjustDateToTimezone => Items::Typed(Date),
                     F::CurrentTime | F::AdjustTimeToTimezone => Items::Typed(Time),
                     F::CurrentDateTime | F::DateTime | F::AdjustDateTimeToTimezone => Items::Typed(DateTime),
-                    F::ParseIetfDate => Items::Typed(DateTime),
+                    F::ParseIetfDate | F::ParseDateTime => Items::Typed(DateTime),
                     F::Data | F::DistinctValues | F::Head | F::Tail | F::Reverse | F::Subsequence => argument(),
                     F::ZeroOrOne | F::OneOrMore | F::ExactlyOne => argument(),
                     F::Sum | F::Avg | F::Min | F::Max => match argument() {

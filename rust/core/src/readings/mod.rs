@@ -96,7 +96,9 @@ impl Readings {
         let mut groups: BTreeMap<(String, String), Group> = BTreeMap::new();
         let all = self.filters.iter().map(|screens| (screens, false)).chain(self.blocks.iter().map(|it| (it, true)));
         for (screens, are_blocks) in all.filter(|(screens, _)| !screens.is_empty()) {
-            is_cut_short |= !screens.search(document, stream, &mut left, &mut |id, unread| {
+            is_cut_short |= !screens.search(document, stream, &mut left, &mut |id, mut unread| {
+                // The conditions of joins cannot be written in `xpath3`.
+                unread.fault.advice.take_if(|advice| are_blocks && advice.contains("`xpath3`"));
                 let id = id.split_once(':').filter(|_| are_blocks).map_or(id, |(_, own)| own);
                 groups
                     .entry((name_of(document, unread.node), unread.fault.problem.clone()))

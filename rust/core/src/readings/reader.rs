@@ -37,7 +37,7 @@ impl Reader {
         use Function as F;
         let wanted = match function {
             F::Number => return Some(Reader::Number),
-            F::ParseIetfDate => return Some(Reader::Call(function)),
+            F::ParseIetfDate | F::ParseDateTime => return Some(Reader::Call(function)),
             F::Sum | F::Avg | F::Min | F::Max => AtomicType::Double,
             F::Abs | F::Floor | F::Ceiling | F::Round | F::RoundHalfToEven => AtomicType::Double,
             F::AdjustDateTimeToTimezone => AtomicType::DateTime,

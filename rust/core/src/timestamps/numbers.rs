@@ -44,12 +44,13 @@ fn as_date(text: &str, whole: &str, has_decimals: bool) -> Option<Result<i64, Ti
 }
 
 /// Seconds, milliseconds, microseconds or nanoseconds since 1970: the unit is the one that gives a time of our age.
+/// Negative numbers are always seconds.
 fn count(is_negative: bool, whole: &str, decimals: Option<&str>) -> Result<i64, TimeError> {
     let digits = whole.trim_start_matches('0').len();
     let number: i128 = whole.parse().map_err(|_| TimeError::OutOfRange)?;
-    let may_be_seconds = !is_negative && number <= (MOMENTS.end() / SECOND).into();
+    let may_be_seconds = number <= (MOMENTS.end() / SECOND).into();
     let per_second: i128 = match digits {
-        ..=11 => 1,
+        _ if digits <= 11 || is_negative => 1,
         12 if may_be_seconds && decimals.is_some() => 1,
         12 if may_be_seconds => {
             return Err(TimeError::Ambiguous(

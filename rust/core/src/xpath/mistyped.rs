@@ -39,7 +39,8 @@ fn sample(query: Query<'_>, id: ExprId) -> Option<Atomic<'static>> {
         Expr::Calculate(op, a, b) => return arithmetic(op, &sample(query, a)?, &sample(query, b)?).ok(),
         Expr::Cast(to, ..) => to,
         Expr::Literal(..) => Integer,
-        Expr::Apply(Function::CurrentDateTime | Function::ParseIetfDate | Function::DateTime, _) => DateTime,
+        Expr::Apply(Function::CurrentDateTime | Function::DateTime, _) => DateTime,
+        Expr::Apply(Function::ParseIetfDate | Function::ParseDateTime, _) => DateTime,
         Expr::Apply(Function::CurrentDate, _) => Date,
         Expr::Apply(Function::CurrentTime, _) => Time,
         _ => match query.facts(id).kind() {

@@ -173,6 +173,7 @@ impl Normaliser<'_> {
         use Function::{AdjustDateTimeToTimezone, AdjustDateToTimezone, AdjustTimeToTimezone, DateTime, ParseIetfDate};
         match self.expr(id) {
             Expr::Cast(to, ..) => matches!(to, AtomicType::Date | AtomicType::DateTime | AtomicType::Time),
+            Expr::Apply(Function::ParseDateTime, _) => true,
             Expr::Apply(function, _) => matches!(
                 function,
                 ParseIetfDate | DateTime | AdjustDateTimeToTimezone | AdjustDateToTimezone | AdjustTimeToTimezone

@@ -59,6 +59,7 @@ pub(super) fn keeps_empty(function: Function) -> bool {
                 | CodepointEqual
                 | DateTime
                 | ParseIetfDate
+                | ParseDateTime
                 | Innermost
                 | Outermost
         )
