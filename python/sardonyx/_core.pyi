@@ -144,7 +144,7 @@ class Index:
     def __len__(self) -> int:
         """Number of live subscriptions."""
     def __contains__(self, key: str, /) -> bool: ...
-    def register(self, table: Any) -> list[tuple[int, str | None, ErrorFields]]:
+    def register(self, table: Any, stored: bool = False) -> list[tuple[int, str | None, ErrorFields]]:
         """Register a batch as one generation; an id already there is replaced.
 
         `table`: anything with `__arrow_c_stream__` or `__arrow_c_array__` (record batch): columns `subscription_id`

@@ -276,6 +276,7 @@ class Broker(OldBroker):
         *,
         defaults: Defaults | None = None,
         on_progress: Callable[[int], None] | None = None,
+        stored: bool = False,
     ) -> RegisterReport:
         """Register many subscriptions; the report names those that are refused, and all others are registered.
 
@@ -287,6 +288,7 @@ class Broker(OldBroker):
         Arrow table, record batch or reader, a Polars frame, or anything else with `__arrow_c_stream__`, with the fields
         as columns. In tables, `namespaces` may be JSON text or a map, and the first column may be called `id`.
         `on_progress` gets the number of subscriptions so far. Raises `SubscriptionFileError` for an unreadable file.
+        With `stored`, the subscriptions were accepted before, and checks that later releases added do not refuse them.
 
         >>> broker = Broker()
         >>> report = broker.register_many([("1", "/a"), ("2", "/b["), {"subscription_id": "3", "query": "//c"}])
@@ -307,7 +309,7 @@ class Broker(OldBroker):
             refused = []
             if batch.table.num_rows:
                 restarts = restarted(self._index, join_rows(batch.table)) if self._has_joined else []
-                refused = self._index.register(batch.table)
+                refused = self._index.register(batch.table, stored)
                 warnings += restart_warnings(set(restarts).difference(name for _row, name, _fields in refused))
             if accepted := batch.table.num_rows - len(refused):
                 ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")

@@ -81,7 +81,8 @@ impl From<XPathError> for Fields {
 
 impl From<EvaluateError> for Fields {
     fn from(error: EvaluateError) -> Fields {
-        Fields::new("cost_limit", error.to_string())
+        let kind = if matches!(error, EvaluateError::CostLimit { .. }) { "cost_limit" } else { "dynamic_error" };
+        Fields::new(kind, error.to_string())
     }
 }
 

@@ -233,11 +233,14 @@ impl Index {
         self.subscriptions.view().contains(subscription_id)
     }
 
-    fn register<'py>(&self, py: Python<'py>, table: Batches) -> PyResult<Bound<'py, PyList>> {
+    #[pyo3(signature = (table, stored=false))]
+    fn register<'py>(&self, py: Python<'py>, table: Batches, stored: bool) -> PyResult<Bound<'py, PyList>> {
         let Batches(batches) = table;
         let refused = work(py, || {
             let columns = batches.iter().map(Columns::new).collect::<PyResult<Vec<_>>>()?;
-            let refused = registration::register(&self.subscriptions, &columns, self.limits.query)?;
+            let mut limits = self.limits.query;
+            limits.is_stored = stored;
+            let refused = registration::register(&self.subscriptions, &columns, limits)?;
             if columns.iter().map(|columns| columns.ids.len()).sum::<usize>() >= LARGE_BATCH {
                 memory::give_back();
             }

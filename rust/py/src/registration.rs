@@ -210,7 +210,7 @@ pub(crate) fn register(
     limits: QueryLimits,
 ) -> Result<Refused, Failed> {
     given(batches, |given, mut refused| {
-        refused.extend(subscriptions.register(given)?.into_iter().map(|(row, refusal)| {
+        refused.extend(subscriptions.register_with(given, limits.is_stored)?.into_iter().map(|(row, refusal)| {
             // Rows ascend.
             let at = given.partition_point(|entry| entry.row < row);
             (row, Some(given[at].id.to_owned()), with_hint(refusal.into(), &given[at], limits))

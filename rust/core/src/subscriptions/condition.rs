@@ -54,6 +54,8 @@ impl Wanted {
 /// # Errors
 /// If it would be refused by itself.
 pub fn wanted(given: &Given<'_>, limits: QueryLimits) -> Result<Wanted, Refusal> {
+    // Admitting subscriptions is the job of registration.
+    let limits = QueryLimits { is_stored: true, ..limits };
     let outcome = catch_unwind(AssertUnwindSafe(|| match given.language {
         Language::XPath | Language::XPath3 => filter(given, limits),
         Language::XQuery => transformation(given, limits),

@@ -41,6 +41,8 @@ impl Decomposed {
 /// # Errors
 /// If it would be refused by itself. (What a join publishes may still lead back to it by others.)
 pub fn decompose(given: &Given<'_>, limits: QueryLimits) -> Result<Decomposed, Refusal> {
+    // Admitting subscriptions is the job of registration.
+    let limits = QueryLimits { is_stored: true, ..limits };
     let outcome = catch_unwind(AssertUnwindSafe(|| match given.language {
         Language::XPath | Language::XPath3 => filter(given, limits),
         Language::XQuery => transformation(given, limits).map(Decomposed::inexact),

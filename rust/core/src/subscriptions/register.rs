@@ -134,12 +134,21 @@ impl Subscriptions {
     /// # Errors
     /// If a population outgrew what one segment can number; nothing is changed then.
     pub fn register(&self, given: &[Given<'_>]) -> Result<Refused, CapacityError> {
+        self.register_with(given, false)
+    }
+
+    /// As [`Self::register`], for subscriptions that may be [stored ones](QueryLimits::is_stored).
+    ///
+    /// # Errors
+    /// As [`Self::register`].
+    pub fn register_with(&self, given: &[Given<'_>], is_stored: bool) -> Result<Refused, CapacityError> {
+        let limits = QueryLimits { is_stored, ..self.compiling.limits };
         let began = Instant::now();
         let of =
             |language| -> Rows<'_, '_> { given.iter().filter(|row| row.language.population() == language).collect() };
         let mut refused: Refused = Vec::new();
-        let filters = unless_it_panics(of(Language::XPath), &mut refused, |rows| self.filters_of(rows))?;
-        let plans = unless_it_panics(of(Language::XQuery), &mut refused, |rows| Ok(self.plans_of(rows)))?;
+        let filters = unless_it_panics(of(Language::XPath), &mut refused, |rows| self.filters_of(rows, limits))?;
+        let plans = unless_it_panics(of(Language::XQuery), &mut refused, |rows| Ok(self.plans_of(rows, limits)))?;
         // Joins first, which take long to add; then always in this order, so that nobody waits for each other.
         let mut joins = self.joins().change();
         let own = of(Language::Xscl);
@@ -147,7 +156,7 @@ impl Subscriptions {
             let current = joins.next().clone();
             let next = unless_it_panics(own, &mut refused, |rows| {
                 let mut next = current.clone();
-                let refused = self.add_joins(&mut next, rows);
+                let refused = self.add_joins(&mut next, rows, limits);
                 Ok((next, refused))
             })?;
             joins.replace(next);
@@ -172,8 +181,7 @@ impl Subscriptions {
         Ok(refused)
     }
 
-    fn filters_of(&self, rows: &[&Given<'_>]) -> Result<(Segment, Refused), CapacityError> {
-        let limits = self.compiling.limits;
+    fn filters_of(&self, rows: &[&Given<'_>], limits: QueryLimits) -> Result<(Segment, Refused), CapacityError> {
         let registrations = rows.iter().map(|row| {
             let context =
                 StaticContext { namespaces: row.namespaces, ignore_namespaces: row.ignore_namespaces, limits };
@@ -184,7 +192,7 @@ impl Subscriptions {
         Ok((builder.freeze(), errors.into_iter().map(|(row, error)| (row, error.into())).collect()))
     }
 
-    fn plans_of(&self, rows: &[&Given<'_>]) -> (Plans, Refused) {
+    fn plans_of(&self, rows: &[&Given<'_>], limits: QueryLimits) -> (Plans, Refused) {
         let bindings: Vec<_> = rows.iter().map(|row| row.bindings()).collect();
         let unparsed: Vec<Unparsed<'_>> = rows
             .iter()
@@ -200,7 +208,7 @@ impl Subscriptions {
             .collect();
         let mut refused = Vec::new();
         // What was parsed takes more memory than what is kept of it, so it is never all there.
-        let plans = parse_all(&unparsed, self.compiling.limits, |parsed| {
+        let plans = parse_all(&unparsed, limits, |parsed| {
             let accepted = parsed
                 .filter_map(|parsed| parsed.map_err(|(row, _, error)| refused.push((row, Refusal::from(error)))).ok());
             Plans::new(self.compiling.clone(), accepted)
@@ -208,11 +216,11 @@ impl Subscriptions {
         (plans, refused)
     }
 
-    fn add_joins(&self, next: &mut join::Population, rows: &[&Given<'_>]) -> Refused {
+    fn add_joins(&self, next: &mut join::Population, rows: &[&Given<'_>], limits: QueryLimits) -> Refused {
         let mut refused: Refused = Vec::new();
         for row in rows {
             let bindings = row.bindings();
-            let context = xquery::parser::StaticContext { namespaces: &bindings, limits: self.compiling.limits };
+            let context = xquery::parser::StaticContext { namespaces: &bindings, limits };
             let outcome = xscl::parser::parse(row.query, &context).map_err(Refusal::from).and_then(|parsed| {
                 let namespaces = bindings.iter().map(|(prefix, uri)| ((*prefix).to_owned(), (*uri).to_owned()));
                 Ok(next.add(join::Registration {

@@ -6,7 +6,7 @@ use crate::settings::Payload;
 use sardonyx_core::budget::Budget;
 use sardonyx_core::document::{Document, Locator, NodeKind, Source};
 use sardonyx_core::population::Segment as _;
-use sardonyx_core::xpath::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
+use sardonyx_core::xpath::evaluate::{Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::symbols::DocumentSymbols;
 
 /// A subscription id, then the last step of a node's path without prefix and position, then the node's string-value.
@@ -38,8 +38,8 @@ impl Index {
             for number in (0..part.segment.subscription_count()).filter(|number| !part.removed.contains(*number)) {
                 let (filter, id) = (view.filter(number), ids.get(number));
                 let mut evaluator = Evaluator::new(&document, &symbols, cost.left());
-                let value = evaluator.value(filter.query(), &filter.constants, NodeRef::ROOT).map_err(|_| {
-                    let fields = Fields::from(EvaluateError::CostLimit { limit: cost.limit() });
+                let value = evaluator.value(filter.query(), &filter.constants, NodeRef::ROOT).map_err(|error| {
+                    let fields = Fields::from(error.of_budget(cost.limit()));
                     Fields { message: format!("subscription {id:?}: {}", fields.message), ..fields }
                 })?;
                 cost.charge(evaluator.cost());

@@ -19,7 +19,7 @@ use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;
 use sardonyx_core::transform::error::TransformError;
 use sardonyx_core::transform::results::Transformed;
-use sardonyx_core::xpath::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
+use sardonyx_core::xpath::evaluate::{Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::symbols::DocumentSymbols;
 use std::sync::atomic::Ordering;
 
@@ -158,7 +158,7 @@ impl Index {
             let mut evaluator = Evaluator::new(document, &symbols[number as usize], cost.left());
             let value = evaluator.value(filter.query(), &filter.constants, NodeRef::ROOT);
             cost.charge(evaluator.cost());
-            let nodes = match value.map_err(|_| failed(EvaluateError::CostLimit { limit: cost.limit() }.into()))? {
+            let nodes = match value.map_err(|error| failed(error.of_budget(cost.limit()).into()))? {
                 Value::Nodes(nodes) => nodes,
                 _ => Vec::new(),
             };

@@ -44,12 +44,27 @@ pub enum EvaluateError {
         /// The limit.
         limit: u64,
     },
+    /// It met a valid value that is too large for this implementation.
+    Overflow(library::Overflow),
+}
+
+impl EvaluateError {
+    /// The error as users see it: a cost limit is that of the whole budget, not of the part that was left.
+    pub fn of_budget(self, limit: u64) -> EvaluateError {
+        if let EvaluateError::CostLimit { .. } = self { EvaluateError::CostLimit { limit } } else { self }
+    }
 }
 
 impl fmt::Display for EvaluateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let EvaluateError::CostLimit { limit } = self;
-        write!(f, "evaluating costs more than {limit} units, the limit of one document (cost_limit)")
+        match self {
+            EvaluateError::CostLimit { limit } => {
+                write!(f, "evaluating costs more than {limit} units, the limit of one document (cost_limit)")
+            }
+            EvaluateError::Overflow(overflow) => {
+                write!(f, "{overflow}, which is more than Sardonyx supports")
+            }
+        }
     }
 }
 
@@ -146,7 +161,10 @@ impl<'d> Evaluator<'d> {
         (self.meter.cost, self.ignored) = (BEGINNING, None);
         match evaluate(&mut Evaluation::new(self, query, Constants::Borrowed(constants), None, false)) {
             Ok(value) => Ok(Some(value)),
-            Err(Failure::CostLimit) => Err(EvaluateError::CostLimit { limit: self.meter.limit }),
+            Err(Failure::CostLimit) => Err(match self.meter.overflow.take() {
+                Some(overflow) => EvaluateError::Overflow(overflow),
+                None => EvaluateError::CostLimit { limit: self.meter.limit },
+            }),
             Err(Failure::Dynamic(error)) => {
                 self.ignored.get_or_insert(error);
                 Ok(None)
