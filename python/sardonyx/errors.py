@@ -302,6 +302,8 @@ class LookupFailedError(EvaluationError):
 class DynamicError(EvaluationError):
     """A transformation meets values that it cannot work with; the message starts with the error code of the W3C.
 
+    It is also raised if a filter meets a number, year or duration that is too large.
+
     >>> from sardonyx import Broker
     >>> broker = Broker()
     >>> broker.register("sum", "for $a in /a return 1 + $a", language="xquery")

@@ -181,3 +181,12 @@ def test_explain_does_not_send_a_join_to_xpath3() -> None:
     join = Subscription("s", "/probe->a[m/@v < 1][@site->x] JOIN{x = y, 1 h} /other[@site->y]", "xscl")
     hints = Broker().explain(join, PROBE, "<other site='north'/>").hints
     assert hints[0] == '"3.2e-9" at /probe/m[1]/@v is not a number in XPath 1.0'
+
+
+def test_a_long_condition_is_searched_within_the_budget() -> None:
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=5_000_000)))
+    broker.register("s", f"/a[@on][{' or '.join(f'p = {n}' for n in range(5000))}]")
+    assert [each.values for each in found(broker, "<a on=''><p>1,5</p></a>")] == [1]
+    tally = UnreadableTally(broker.index)
+    tally.add(["<a><p>1,5</p></a>"])
+    assert (tally.found, tally.cut_short) == ((), 1)

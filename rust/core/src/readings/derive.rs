@@ -55,9 +55,14 @@ enum Items {
 
 const NUMBERS: Items = Items::Typed(AtomicType::Double);
 
-/// The readings of a filter as it is written, always in the same order.
-pub(super) fn readings(query: Query<'_>) -> Vec<Reading> {
-    let mut walk = Walk { query, hops: Vec::new(), origin: Origin::Root, variables: Vec::new(), found: Vec::new() };
+/// So many of the conditions beside an expression guard it, which keeps the work linear in the size of a query. With
+/// fewer guards a value may be reported that makes no difference, but none is missed.
+const MOST_GUARDS: usize = 16;
+
+/// The readings of a filter as it is written, always in the same order. Only the one of the number `followed` has hops.
+pub(super) fn readings(query: Query<'_>, followed: Option<usize>) -> Vec<Reading> {
+    let mut walk =
+        Walk { query, followed, hops: Vec::new(), origin: Origin::Root, variables: Vec::new(), found: Vec::new() };
     if walk.reads(query.root) {
         walk.visit(query.root);
     }
@@ -66,6 +71,7 @@ pub(super) fn readings(query: Query<'_>) -> Vec<Reading> {
 
 struct Walk<'q> {
     query: Query<'q>,
+    followed: Option<usize>,
     /// The way to the context of the expression that is being visited.
     hops: Vec<Hop>,
     origin: Origin,
@@ -94,7 +100,7 @@ impl Walk<'_> {
                 let operands = self.operands(expr, true);
                 for &operand in &operands {
                     let others = operands.iter().filter(|other| **other != operand);
-                    self.guarded(operand, others.map(|other| (*other, false)));
+                    self.guarded(operand, others.take(MOST_GUARDS).map(|other| (*other, false)));
                 }
             }
             Expr::If(condition, yes, no) => {
@@ -157,13 +163,14 @@ impl Walk<'_> {
     /// Visits conditions that must all hold. Each matters only where those of the others hold that choose what is read,
     /// as `@name = 'FAR'` does for `@value < 1`.
     fn conjunction(&mut self, conjuncts: &[ExprId]) {
-        let choosing: Vec<bool> = conjuncts.iter().map(|conjunct| self.chooses(*conjunct)).collect();
+        let choosing: Vec<usize> = (0..conjuncts.len()).filter(|at| self.chooses(conjuncts[*at])).collect();
         for (at, &conjunct) in conjuncts.iter().enumerate() {
             let mut guards = Vec::new();
             if self.reads(conjunct) {
-                for other in (0..conjuncts.len()).filter(|other| *other != at && choosing[*other]) {
+                let is_choosing = choosing.binary_search(&at).is_ok();
+                for &other in choosing.iter().filter(|other| **other != at).take(MOST_GUARDS) {
                     // Two unreadable values must not hide each other.
-                    if other < at || !choosing[at] || !self.reads(conjuncts[other]) {
+                    if other < at || !is_choosing || !self.reads(conjuncts[other]) {
                         guards.push((conjuncts[other], true));
                     }
                 }
@@ -282,7 +289,8 @@ impl Walk<'_> {
             Some((expr, _)) if self.query.facts(expr).has_variables() => self.origin = Origin::Unknown,
             _ => {}
         }
-        self.found.push(Reading { hops: self.hops.clone(), origin: self.origin, operand, reader });
+        let hops = if self.followed == Some(self.found.len()) { self.hops.clone() } else { Vec::new() };
+        self.found.push(Reading { hops, origin: self.origin, operand, reader });
     }
 
     /// Whether an expression or any part of it converts text.

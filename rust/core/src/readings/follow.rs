@@ -43,7 +43,11 @@ impl<'d> Follower<'_, 'd> {
         self.evaluator.allow(*self.left);
         let items = self.evaluator.items_at(self.query, expr, self.constants, item);
         self.charge(self.evaluator.cost())?;
-        Ok(items?.unwrap_or_default())
+        match items {
+            // Matching reports that as a dead letter.
+            Err(EvaluateError::Overflow(_)) => Ok(Sequence::new()),
+            items => Ok(items?.unwrap_or_default()),
+        }
     }
 
     fn select(&mut self, expr: ExprId, contexts: &[Located<'d>]) -> Outcome<Vec<Located<'d>>> {

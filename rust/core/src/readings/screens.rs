@@ -23,6 +23,8 @@ const MOST_FOLLOWED: usize = 1000;
 const LEAST_FOLLOWED: usize = 8;
 /// A reading whose operand has more different constants than this gets no screens.
 const MOST_OPERANDS: usize = 16;
+/// The cost of deriving a reading, for each cell of its query.
+const DERIVING: u32 = 16;
 
 type Constants = SmallVec<[Value; 4]>;
 
@@ -43,6 +45,8 @@ struct Screen {
 struct Member {
     signature: u32,
     reading: u32,
+    /// What deriving the reading again costs. It is charged for every document, so that findings do not depend on others.
+    cost: u32,
     ways: OnceLock<Box<Ways>>,
 }
 
@@ -75,12 +79,15 @@ impl Screens {
         let view = segment.view();
         let own = only.map(|subscription| view.signature_of(view.row_of(subscription)).number);
         let mut places: HashMap<(Origin, Reader, String), usize, FixedState> = HashMap::default();
-        let mut constants = Vec::new();
+        let (mut constants, mut cells) = (Vec::new(), Vec::new());
         for signature in own.map_or(0..view.signature_count(), |own| own..own + 1).map(|at| view.signature(at)) {
             let query = view.source(&signature);
-            for (number, reading) in (0..).zip(readings(query)) {
+            let found = readings(query, None);
+            let size = if found.is_empty() { 0 } else { query.extract(&mut cells) + 1 };
+            let cost = size.saturating_mul(DERIVING);
+            for (number, reading) in (0..).zip(found) {
                 let member = all.members.len() as u32;
-                all.members.push(Member { signature: signature.number, reading: number, ways: OnceLock::new() });
+                all.members.push(Member { signature: signature.number, reading: number, cost, ways: OnceLock::new() });
                 let rows = all.operand_rows(&signature, &reading);
                 if reading.origin == Origin::Unknown || rows.len() > MOST_OPERANDS {
                     let place = all.add(Origin::Unknown, None, reading.reader);
@@ -143,7 +150,8 @@ impl Screens {
             let view = self.part.segment.view();
             let signature = view.signature(member.signature);
             let query = view.source(&signature);
-            let reading = readings(query).swap_remove(member.reading as usize);
+            let number = member.reading as usize;
+            let reading = readings(query, Some(number)).swap_remove(number);
             let mut evaluated: Vec<ExprId> = reading.operand.into_iter().collect();
             for hop in &reading.hops {
                 match *hop {
@@ -302,7 +310,9 @@ impl<'d> Search<'_, 'd> {
         }
         let (segment, mut followed) = (&*screens.part.segment, 0);
         for &member in &screen.members {
-            let ways = screens.ways(&screens.members[member as usize]);
+            let member = &screens.members[member as usize];
+            *self.left = self.left.checked_sub(member.cost.into()).ok_or(EvaluateError::CostLimit { limit: 0 })?;
+            let ways = screens.ways(member);
             let Reading { hops, operand, reader, .. } = &ways.reading;
             for subscription in self.open(ways) {
                 let is_settled = unconfirmed.as_ref().is_some_and(HashSet::is_empty);
