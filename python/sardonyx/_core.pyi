@@ -389,6 +389,8 @@ class JoinSegment:
     @property
     def until_us(self) -> int:
         """The last watermark at which it is needed."""
+    def has_any(self, marks: bytes) -> bool:
+        """Whether a unit has one of these marks, which are little-endian 64-bit words."""
     def checksum(self) -> str:
         """XXH3-128 of the content."""
 
@@ -404,10 +406,10 @@ class JoinPlan:
     def serial(self) -> list[tuple[str, str]]:
         """The joins in the serial bucket, with reasons."""
     @property
-    def restarted(self) -> list[str]:
-        """Those that the former plan partitioned, and that start from empty state."""
+    def moved(self) -> list[str]:
+        """Those that the former plan partitioned, and whose state the serial bucket needs."""
     def route(
-        self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int
+        self, settings: JoinState, table: Any, buckets: int, arrival_us: int, parcel_bytes: int, undated: bool
     ) -> tuple[int, list[bytes], Any]:
         """Route the first rows of witnesses: how many, a parcel for each bucket and the serial one, and refusals."""
     def bucket(
@@ -417,12 +419,15 @@ class JoinPlan:
         number: int,
         buckets: int,
         arrival_us: int,
+        refuses_undated: bool,
         clock_us: int | None,
         segments: list[JoinSegment] | None,
     ) -> JoinBucket:
         """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table."""
-    def merge(self, segments: list[JoinSegment], is_serial: bool, watermark_us: int) -> Any:
-        """One segment with what is still needed of these, if anything."""
+    def merge(self, segments: list[JoinSegment], is_serial: bool, watermark_us: int, void: bytes) -> Any:
+        """One segment with what is still needed of these and has no `void` mark, if anything."""
+    def carry(self, settings: JoinState, segment: JoinSegment, moved: list[str], watermark_us: int, void: bytes) -> Any:
+        """A segment for the serial bucket with what the `moved` joins need of a hash bucket's, if anything."""
     def live_share(self, segment: JoinSegment, is_serial: bool, watermark_us: int) -> float:
         """An estimate of the share that `merge` would keep."""
 
@@ -431,9 +436,12 @@ class JoinBucket:
     """One batch in one bucket. Not thread-safe."""
 
     def next_chunk(self, most_bytes: int) -> dict[str, Any] | None:
-        """Join more documents: `document_ids`, and `unique` and `repeated` as `JoinState.hear` gives them."""
+        """Join more documents: `document_ids`, `marks`, the `undated` ones, and the outcomes `unique` and `repeated`.
+
+        An outcome is what `JoinState.hear` gives, with the `marks` of each notification.
+        """
     def finish(self) -> dict[str, Any]:
-        """The new `segment`, `clock_us`, `hot_keys` and counters."""
+        """The new `segment`, `clock_us`, `hot_keys`, `void` marks and counters."""
 
 @final
 class JoinState:
