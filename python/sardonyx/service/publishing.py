@@ -180,9 +180,13 @@ class Publisher:
         return matches
 
     def _at_a_time(self) -> int:
-        """So few documents that tenants' results for them take about `output_bytes` at most before they are charged."""
-        has_results = self._tenant_joins.is_used or self._fair.has_transformations
-        return min(self._fair.shares, _FEW_DOCUMENTS) if has_results else _GROUP_DOCUMENTS
+        """So few documents that a tenant's results for them fit into memory until they are charged and written.
+
+        Each document may have one share of `output_bytes`, and Python may take four bytes for each.
+        """
+        if self._tenant_joins.is_used or self._fair.has_transformations:
+            return max(1, min(self._fair.shares // 3, _FEW_DOCUMENTS))
+        return _GROUP_DOCUMENTS
 
     def _withhold(self, due: dict[str, str]) -> None:
         self._suspender.withhold(due)

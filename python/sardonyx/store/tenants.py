@@ -208,6 +208,7 @@ def delete_history(database: Database, scope: Scope) -> None:
     with database.writing() as connection:
         derived = tables.derived_document
         connection.execute(sa.delete(derived).where(scope.owns(derived.c.stream)))
+        connection.execute(sa.delete(tables.shared_result).where(scope.owns(tables.shared_result.c.digest)))
 
 
 def _history(scope: Scope) -> Iterator[tuple[sa.Table, sa.ColumnElement[bool]]]:

@@ -35,7 +35,7 @@ __all__ = ["Delayed", "catch_up", "is_overtaken", "let_wait", "match_waiting", "
 _DOCUMENTS = 1000
 _BYTES = 32 * 1024 * 1024
 """Documents that are matched in one transaction, and their size."""
-_FEW_DOCUMENTS, _ROWS = 10, 50_000
+_FEW_DOCUMENTS, _ROWS = 3, 50_000
 _SUBSCRIPTIONS = 200
 """Subscriptions whose held notifications are logged in one transaction."""
 _KEPT = timedelta(days=1)

@@ -116,7 +116,9 @@ def router(service: Service) -> APIRouter:
         meanwhile, there is an event `gap`. Since browsers give up on any status but 200, a reconnection gets an event
         `unavailable` in place of 429 and 503. After an error of a proxy, connect again with `after`.
         """
-        if last_event_id is not None and last_event_id.isdecimal() and len(last_event_id) < 19:
+        if last_event_id:
+            if not (last_event_id.isdecimal() and len(last_event_id) < 19):
+                raise Problem(422, "invalid_field", "Last-Event-ID must be the id of an event, which is a number")
             after = int(last_event_id)
         after, gap, deleted = await _start(service, after)
         if last_event_id == "0" and deleted:  # it connected while the log was empty

@@ -230,10 +230,9 @@ class Follower:
 class Log:
     """The log of one store."""
 
-    def __init__(self, store: Store, buffers_of: Callable[[str], Buffers] | None = None) -> None:
+    def __init__(self, store: Store, buffers_of: Callable[[str], Buffers]) -> None:
         """`buffers_of` gives the buffers of the tenant of a prefix, or else those of the operator."""
-        shared = Buffers.of(32 * _SHARED_BYTES)
-        self._buffers_of = buffers_of or (lambda _prefix: shared)
+        self._buffers_of = buffers_of
         self.end = 0
         """Up to this number all notifications are there for good, and were offered to all followers."""
         self.last_at_start = 0

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -13,7 +12,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.joins.session import Arrived, JoinSession, sharing
-from sardonyx.model import Document
+from sardonyx.model import DeadLetter, Document
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.store.matching import Matches
@@ -21,8 +20,6 @@ from sardonyx.store.tenants import Isolated
 from sardonyx.subscriptions import tabular
 
 __all__ = ["JoinEngine", "Pattern"]
-
-_log = logging.getLogger("sardonyx")
 
 
 @dataclass(slots=True)
@@ -68,8 +65,8 @@ class JoinEngine:
         """Update `state_bytes`."""
         self.state_bytes = self._session.state.stats()["join_state_bytes"]
 
-    def update(self, rows: Sequence[Isolated]) -> bool:
-        """Hold exactly these subscriptions; returns whether that is a change."""
+    def update(self, rows: Sequence[Isolated], report: Callable[[DeadLetter], None]) -> bool:
+        """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused."""
         versions = {each.subscription.subscription_id: each.version for each in rows}
         if versions == self.versions:
             return False
@@ -77,7 +74,7 @@ class JoinEngine:
         new = (row for version, row, _ in rows if self.versions.get(row.subscription_id) != version)
         shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
         for letter in self._broker.register_many(shown).refused:
-            _log.warning("a subscription is not matched: %s", letter)
+            report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
         self.versions = versions
         self.extents = {name: extent for name in versions if (extent := extent_of(self._broker, name))}
         self.patterns = self._patterns(rows)

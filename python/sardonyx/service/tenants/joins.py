@@ -24,6 +24,7 @@ from sardonyx.service.tenants.engine import JoinEngine
 from sardonyx.service.tenants.quotas import within
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
+from sardonyx.store.documents import write_letters
 from sardonyx.store.join_snapshots import Snapshot
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.reading import history
@@ -124,15 +125,22 @@ class TenantJoins:
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
             engine.update(
-                [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version]
+                [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version],
+                self._report,
             )
             engine.load(former.dump())
-        if engine.update(rows) or engine is not former:
+        if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)
             self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
             self._engines[prefix] = engine
             self._unsaved.add(prefix)
             self._unmeasured.add(prefix)
+
+    def _report(self, letter: DeadLetter) -> None:
+        """Tell the operator in the log, and the tenant by a dead letter."""
+        _log.error("%s", letter)
+        with self._store.writing() as connection:
+            write_letters(connection, [(None, letter)])
 
     def _register_patterns(self, rows: list[dict[str, object]]) -> None:
         index = self._patterns.index
@@ -238,7 +246,8 @@ class TenantJoins:
             try:
                 engine.load(snapshot.content)
             except SardonyxError as error:
-                _log.error("the joins of the tenant %s start empty: %s", engine.tenant.tenant_id, error)
+                message = f"the joins of the tenant {engine.tenant.tenant_id} start empty: {error}"
+                self._report(DeadLetter(error.kind, message, subscription_id=prefix))
             else:
                 after[prefix] = snapshot.document
                 self._unsaved.discard(prefix)

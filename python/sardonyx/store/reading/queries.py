@@ -36,7 +36,9 @@ __all__ = ["MANY", "Queries", "next_stream"]
 MANY = 10_000
 """Counting ends here: a page that says "10,000+" does not wait for millions of rows."""
 _TOLD = 1000
-"""Notifications in the story of one document."""
+"""Notifications in the story of one document, and attempts."""
+_TOLD_FAULTS = 100
+"""Dead letters in a story, and attempts of each endpoint."""
 _PART_ROWS = 1000
 _Record = TypeVar("_Record")
 
@@ -264,7 +266,10 @@ class Queries:
         document = self.document(number)
         if document is None:
             return None
-        told = self.notification_page(document=number, limit=_TOLD, longest=None if results else 0).notifications
+        page = self.notification_page(document=number, limit=_TOLD, longest=None if results else 0)
+        told, shortened = page.notifications, set[str]()
+        if document.notifications > _TOLD:
+            shortened.add("notifications")
         places: dict[str, list[int]] = {}
         for each in told:
             if each.endpoint is not None:
@@ -277,16 +282,17 @@ class Queries:
                     _attempt.last_notification >= numbers[0],
                     _attempt.first_notification <= numbers[-1],
                 )
-                attempts += [
-                    self.scope.record(_as_attempt(row))
-                    for row in connection.execute(brought.order_by(_attempt.number).limit(100))
-                ]
+                most = min(_TOLD_FAULTS, _TOLD - len(attempts))
+                rows = connection.execute(brought.order_by(_attempt.number).limit(most + 1)).all()
+                attempts += [self.scope.record(_as_attempt(row)) for row in rows[:most]]
+                shortened.update(["attempts"] if len(rows) > most else [])
             cursors = sa.select(_endpoint.endpoint_id, _endpoint.cursor).where(_endpoint.endpoint_id.in_(places))
             arrived = {self.scope.shown(row.endpoint_id): row.cursor for row in connection.execute(cursors)}
-            faults = self._letters().where(_letter.document == number).order_by(_letter.number).limit(100)
+            faults = self._letters().where(_letter.document == number).order_by(_letter.number).limit(_TOLD_FAULTS + 1)
             letters = tuple(self.scope.record(_as_letter(row)) for row in connection.execute(faults))
         attempts.sort(key=lambda attempt: attempt.attempted_at)
-        return Story(document, tuple(told), tuple(attempts), arrived, letters)
+        shortened.update(["dead_letters"] if len(letters) > _TOLD_FAULTS else [])
+        return Story(document, tuple(told), tuple(attempts), arrived, letters[:_TOLD_FAULTS], tuple(sorted(shortened)))
 
     def notifications(
         self,
