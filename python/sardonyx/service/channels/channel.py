@@ -22,6 +22,7 @@ from sardonyx.service.channels.messages import Layout
 from sardonyx.service.channels.outcomes import Fault, Outcome, failure_of, seconds_until_reset
 from sardonyx.service.channels.pacing import Holds, Throttle
 from sardonyx.service.channels.rendering import Rendering
+from sardonyx.service.channels.services import traits_of
 from sardonyx.service.channels.settings import ChannelSettings
 from sardonyx.service.channels.text import one_line
 from sardonyx.service.delivery.headers import redact
@@ -41,6 +42,8 @@ _URGENT = 2
 _LONGEST_INTERVAL = 10.0
 """Seconds that a message waits for a rate limit to reset. After that, the service's `Retry-After` takes over."""
 _LOG_SECONDS = 600.0
+_OVERLOADED = (421, 429)
+"""The statuses with which SMTP and HTTP servers limit a sender's rate."""
 
 _log = logging.getLogger("sardonyx")
 
@@ -68,6 +71,8 @@ class Shipment:
     """The attempt that was still running at its timeout."""
     failed_at: float | None = None
     """The monotonic time of the last failure."""
+    failed_status: int | None = None
+    """The status of the last failure."""
 
 
 class Channel:
@@ -216,16 +221,18 @@ class Channel:
         return outcome if outcome.is_accepted else self._attributed(outcome, shipment)
 
     def _attributed(self, outcome: Outcome, shipment: Shipment) -> Outcome:
-        """Blame the recipient for an unclear failure only if the channel served another between two attempts."""
+        """Blame the recipient for an unclear failure only if it came twice, and the channel served another between."""
         serves_others = shipment.failed_at is not None and self._accepted_at > shipment.failed_at
+        fails_alone = serves_others and outcome.status == shipment.failed_status and outcome.status not in _OVERLOADED
         shipment.failed_at = now = time.monotonic()
-        if outcome.fault is Fault.RECIPIENT or (outcome.fault is Fault.NOT_FOUND and serves_others):
+        shipment.failed_status = outcome.status
+        if outcome.fault is Fault.RECIPIENT or (outcome.fault is Fault.NOT_FOUND and fails_alone):
             return replace(outcome, fault=Fault.RECIPIENT)
         if not serves_others and now - self._logged_at >= _LOG_SECONDS:
             self._logged_at = now
             reason = f"{outcome.status or ''} {outcome.text}".strip()
             _log.warning("the channel %s could not send a message: %s", self.name, reason)
-        return replace(outcome, is_channel_fault=self.takes_recipient and not serves_others)
+        return replace(outcome, is_channel_fault=self.takes_recipient and not fails_alone)
 
     async def _start(
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment,
@@ -277,6 +284,7 @@ class Channel:
                 self._apprise.plugins.base._delivery_tracker.set(shipment.reached)
                 self._apprise.plugins.base._delivery_memo.set(shipment.memo)
                 plugin = self._checked_plugin(recipient)
+                exchange.find_refusal = traits_of(str(plugin.service_name)).refusal
                 rendering = self._rendering(plugin)
                 if not rendering.fits(title, body):
                     reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
@@ -287,7 +295,7 @@ class Channel:
                     return self._success(exchange)
             except Exception as error:  # noqa: BLE001  a traceback could show the URL
                 report.error = error
-        return failure_of(report, exchange.response, self._url, takes_recipient=self.takes_recipient)
+        return failure_of(report, exchange, self._url, takes_recipient=self.takes_recipient)
 
     def _success(self, exchange: wire.Exchange) -> Outcome:
         refusals = "; ".join(

@@ -14,6 +14,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from sardonyx.service.channels.failures import Report
+from sardonyx.service.channels.wire import Exchange
 from sardonyx.service.delivery.webhooks import REFUSES_CONTENT, retry_after
 
 __all__ = ["Fault", "Outcome", "failure_of", "seconds_until_reset"]
@@ -28,6 +29,8 @@ _NO_MAILBOX_WORDS = re.compile(
 _ABOUT_THE_CLIENT = re.compile(
     r"relay|auth|client|helo|ehlo|host ?name|\bdns\b|\bptr\b|spam|block|listed|policy", re.IGNORECASE
 )
+_FOR_NOW = re.compile(r"\b(rate|quota|full|temporar(y|ily))\b", re.IGNORECASE)
+"""Gmail gives the code of a disabled mailbox also to a mailbox that receives too much mail."""
 _NO_CHAT = re.compile(
     r"channel_not_found|is_archived|\busers?_not_found"  # Slack
     r"|chat not found|bot was (blocked|kicked)|user is deactivated|chat was (deleted|upgraded)"  # Telegram
@@ -35,7 +38,10 @@ _NO_CHAT = re.compile(
     r"|user identifier is not a valid|unsubscribed recipient"  # Pushover, Twilio
 )
 _NO_WEBHOOK = re.compile(r"Unknown Webhook|\bno_service\b|\bno_team\b|team_disabled")  # Discord, Slack
-_BAD_CONTENT = re.compile(r"msg_too_long|msg_blocks_too_long|invalid_blocks|invalid_attachments")  # Slack
+_BAD_CONTENT = re.compile(
+    r"msg_too_long|msg_blocks_too_long|invalid_blocks|invalid_attachments"  # Slack
+    r"|keywords not in content"  # DingTalk
+)
 _REASON_FIELDS = ("error", "errors", "description", "message", "errmsg", "detail", "reason")
 
 
@@ -75,12 +81,12 @@ class Outcome:
         return self.status is not None and 200 <= self.status < 300
 
 
-def failure_of(report: Report, response: Any, url: str, *, takes_recipient: bool) -> Outcome:
+def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient: bool) -> Outcome:
     """The outcome of a failed attempt on the channel of some URL. Its text may hold secrets."""
     if (reply := report.smtp_reply()) is not None:
         is_unsent = isinstance(report.error, smtplib.SMTPConnectError | smtplib.SMTPAuthenticationError)
         return Outcome(*reply, _smtp_fault(report.error, *reply), is_unsent)
-    if response is None:
+    if (response := exchange.response) is None:
         is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
         return Outcome(None, report.reason(), is_unsent=is_unsent)
     status: int = response.status_code
@@ -90,6 +96,8 @@ def failure_of(report: Report, response: Any, url: str, *, takes_recipient: bool
         return Outcome(status, f"a redirect to {place} would drop the message; correct the channel's url")
     fields = _json(response)
     reason = ": ".join(dict.fromkeys(_reasons(fields))) or _plain_reason(response)
+    if response.ok:
+        reason = exchange.refusal or reason
     # A self-hosted service may be behind a proxy that answers 404 during a restart.
     is_vendors_host = (urlsplit(response.url or "").hostname or "") not in url.lower()
     is_url_dead = _NO_WEBHOOK.search(reason) or (status == 404 and is_vendors_host)
@@ -107,7 +115,7 @@ def failure_of(report: Report, response: Any, url: str, *, takes_recipient: bool
 def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:
     words = re.sub(r"\S+@\S+", "", text)
     # Servers also report a bad sender, or a refusal to relay, in their reply to the recipient.
-    may_be_recipient = code >= 500 and "sender" not in words.lower()
+    may_be_recipient = code >= 500 and "sender" not in words.lower() and not _FOR_NOW.search(words)
     if isinstance(error, smtplib.SMTPDataError) and code >= 500:
         return Fault.RECIPIENT if may_be_recipient and _NO_MAILBOX_CODE.match(text) else Fault.CONTENT
     if isinstance(error, smtplib.SMTPRecipientsRefused) and may_be_recipient:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any
 
 __all__ = ["Traits", "traits_of"]
 
@@ -30,12 +32,38 @@ class Traits:
     """Whether to bypass the plugin's conversion of Markdown."""
     html_line_break: str = "<br/>"
     """What ends a line in the service's HTML."""
+    refusal: Callable[[Any], str] | None = None
+    """Given the JSON of a response of status 200, why the message was refused; empty if it was not.
+
+    For services whose plugin looks only at the status.
+    """
+
+
+def _errcode_refusal(fields: Any) -> str:
+    return f"{fields['errcode']} {fields.get('errmsg', '')}" if int(fields["errcode"]) else ""
+
+
+def _vonage_refusal(fields: Any) -> str:
+    refused = (part for part in fields["messages"] if int(part["status"]))
+    return next((f"{part['status']} {part.get('error-text', '')}" for part in refused), "")
+
+
+def _clicksend_refusal(fields: Any) -> str:
+    statuses = [each["status"] for each in fields["data"]["messages"]]
+    # A batch cannot be sent again in part.
+    return "" if "SUCCESS" in statuses else ", ".join(dict.fromkeys(statuses))
+
+
+def _smtp2go_refusal(fields: Any) -> str:
+    return "" if fields["data"]["succeeded"] else ", ".join(fields["data"]["failures"])
 
 
 _CHARACTERS = Traits(counts_utf16=True)
 _BY_NAME = {
     # Apple's push service takes 4 KiB, with the other fields.
     "Bark": Traits(size=3500),
+    "ClickSend": Traits(refusal=_clicksend_refusal),
+    "DingTalk": Traits(refusal=_errcode_refusal),
     "Discord": _CHARACTERS,
     "Flock": Traits(added=40, escapes_html=True),
     # The conversion would write the & of a link as an HTML entity.
@@ -50,9 +78,12 @@ _BY_NAME = {
     "Ryver": Traits(escapes_html=True),
     # Apprise sends the text as an attachment, which Slack cuts at 8,000.
     "Slack": Traits(cut_at=7900),
+    "SMTP2Go": Traits(refusal=_smtp2go_refusal),
     "Streamlabs": Traits(cut_at=254),
     "Telegram": Traits(counts_utf16=True, html_line_break="\n"),
     "Trigv": Traits(cut_at=1000),
+    "Vonage": Traits(refusal=_vonage_refusal),
+    "WeCom Bot": Traits(refusal=_errcode_refusal),
     "Zulip": _CHARACTERS,
 }
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 import smtplib
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from email.header import Header, decode_header, make_header
@@ -30,6 +30,10 @@ class Exchange:
     """The part of a mail's Message-ID before the `@`."""
     allows_get_redirect: bool = False
     """Whether a redirect that repeats the request without its body counts as success."""
+    find_refusal: Callable[[Any], str] | None = None
+    """The service's `Traits.refusal`."""
+    refusal: str = ""
+    """What `find_refusal` last found."""
     response: Any = None
     """The last HTTP response with an error status, or else the last response; None after a network error."""
     refused_copies: dict[str, tuple[int, bytes]] = field(default_factory=dict)
@@ -74,12 +78,22 @@ def _wrap_http() -> None:
                     if redirect.status_code in (301, 302):
                         exchange.response = redirect
                         raise requests.RequestException("redirected")
+            if refusal := _refusal(exchange, response):
+                exchange.refusal = refusal
+                raise requests.RequestException("refused")  # or else the plugin would note the target as reached
             if response.status_code != 429:
                 return response
         # Some plugins would sleep and try again, beyond the timeout. The endpoint's worker does the waiting.
         raise requests.RequestException("rate limited")
 
     requests.Session.send = observed  # type: ignore[method-assign,assignment]
+
+
+def _refusal(exchange: Exchange, response: Any) -> str:
+    if exchange.find_refusal is not None and response.status_code == 200:
+        with suppress(ValueError, LookupError, TypeError):  # a response of another form leaves the status to decide
+            return exchange.find_refusal(response.json()).strip()
+    return ""
 
 
 def _wrap_smtp() -> None:

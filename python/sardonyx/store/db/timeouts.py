@@ -1,8 +1,9 @@
 """Timeouts and TCP keepalives for every connection to PostgreSQL.
 
 A host that vanishes, as in a failover, closes no connection. By default Linux then waits about 15 minutes for an
-acknowledgement, and two hours on an idle connection. These settings limit only the silence of the peer's operating
-system: a statement may still run, or wait for a lock, for any time.
+acknowledgement, and two hours on an idle connection. A statement that the server has received may still run, or wait
+for a lock, for any time. But `tcp_user_timeout` also ends a connection whose peer reads nothing while more is to be
+sent (a zero window, see tcp(7)). So a large write fails, and is rolled back, if it waits for a lock for that long.
 """
 
 from __future__ import annotations
