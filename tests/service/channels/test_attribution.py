@@ -87,3 +87,12 @@ def test_a_recipient_is_blamed_only_for_the_same_failure_twice(vendor, before, a
 def test_a_busy_or_full_mailbox_is_not_gone(mailbox, reply, fault):
     mailbox.refuse_recipient = lambda address: reply
     assert asyncio.run(send(channel(mailbox.url()), "ana@example.org", is_urgent=True)).fault is fault
+
+
+def test_a_copy_is_sent_once_however_often_the_recipient_is_refused(mailbox):
+    replies = ["450 4.2.0 Greylisted", "421 4.3.2 Shutting down", None]
+    mailbox.refuse_recipient = lambda address: replies.pop(0) if address == "ana@example.org" else None
+    mail, shipment = channel(f"{mailbox.url()}&bcc=archive@example.org"), Shipment()
+    outcomes = [asyncio.run(send(mail, "ana@example.org", shipment=shipment, is_urgent=True)) for _ in range(3)]
+    assert [each.status for each in outcomes] == [450, 421, 250]
+    assert [each.recipients for each in mailbox.mails] == [["ana@example.org", "archive@example.org"]]

@@ -13,7 +13,6 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from email.header import Header, decode_header, make_header
-from email.utils import parseaddr
 from functools import cache, wraps
 from typing import Any
 
@@ -105,14 +104,33 @@ def _wrap_smtp() -> None:
         if exchange is None:
             return sendmail(client, from_addr, to_addrs, msg, *more, **options)
         message_id = f"<{exchange.message_id}@{from_addr.rpartition('@')[2].encode('idna').decode()}>"
-        refused = sendmail(client, from_addr, to_addrs, _with_headers(msg, message_id), *more, **options)
-        # Apprise names the recipient first. A refused copy must not make the recipient get the mail again.
-        if parseaddr(to_addrs[0])[1] in refused:
-            raise smtplib.SMTPRecipientsRefused(refused)
+        with _requiring(client, to_addrs[0]):  # Apprise names the recipient first
+            refused = sendmail(client, from_addr, to_addrs, _with_headers(msg, message_id), *more, **options)
+        # A refused copy must not make the recipient get the mail again.
         exchange.refused_copies.update(refused)
         return {}
 
     smtplib.SMTP.sendmail = observed  # type: ignore[method-assign,assignment]
+
+
+@contextmanager
+def _requiring(client: Any, recipient: str) -> Iterator[None]:
+    """Abort a mail if its recipient is refused. Otherwise each attempt would send another copy to Cc and Bcc."""
+    rcpt = client.rcpt
+
+    def checked(address: str, *options: Any) -> Any:
+        reply = rcpt(address, *options)
+        if address == recipient and reply[0] not in (250, 251):
+            with suppress(OSError):  # the server may have closed the connection
+                client.rset()
+            raise smtplib.SMTPRecipientsRefused({address: reply})
+        return reply
+
+    client.rcpt = checked
+    try:
+        yield
+    finally:
+        del client.rcpt
 
 
 def _with_headers(mail: str, message_id: str) -> str:
