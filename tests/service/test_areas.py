@@ -87,6 +87,7 @@ def test_altitudes_and_typeset_signs_do_not_move_an_area(area):
         "<circle>33.9S,18.4E 20</circle>",
         "<polygon>47°30',9°10' 47°45',9°10' 47°45',9°40' 47°30',9°10'</polygon>",
         "<circle>47.6,9.3 -20</circle>",
+        "<polygon>47.5,9.0,0 47.7,9.6,0</polygon>",
     ],
 )
 def test_coordinates_in_another_notation_are_not_guessed(area):

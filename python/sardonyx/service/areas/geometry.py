@@ -153,7 +153,7 @@ def _numbers(text: str, remarks: list[str]) -> list[float]:
     tuples = [found for each in re.split(r"[\s;]+", text) if (found := _NUMBER.findall(each))]
     sizes = [len(each) for each in tuples]
     has_decimal_commas = "." not in text and len(sizes) > 1 and (set(sizes) == {4} or sizes == [4, 2])
-    if has_decimal_commas or _NOT_DECIMAL_DEGREES.search(text):
+    if has_decimal_commas or sizes == [3, 3] or _NOT_DECIMAL_DEGREES.search(text):
         return []
     if sizes == [3, 1] or (len(sizes) > 2 and set(sizes) == {3}):
         remarks.append("the document's coordinates have a third number; it was taken for an altitude")
