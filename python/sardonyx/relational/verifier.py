@@ -66,7 +66,7 @@ class Verifier:
         rows = self._connection.fetch(
             f"SELECT {columns} FROM incoming_subscription AS i JOIN subscription AS s ON s.number = i.number", CHANGED
         )
-        if refused := self._broker.register_many(rows.drop_columns(["number"])).refused:
+        if refused := self._broker.register_many(rows.drop_columns(["number"]), stored=True).refused:
             # `Store.publish` matches filters with look-ups by itself.
             with_lookups = {rows["subscription_id"][row].as_py() for row in rows_with_lookups(rows)}
             if lost := [letter for letter in refused if letter.subscription_id not in with_lookups]:

@@ -128,6 +128,8 @@ def _remainders(settings: BrokerSettings, transformations: Sequence[tuple[Subscr
     """A broker with their remainder queries, under the same ids."""
     limits = settings.limits.model_copy(update=_QUERY_LIMITS)
     broker = Broker(BrokerSettings(limits=limits, threads=settings.threads, strategy=settings.strategy))
-    report = broker.register_many([replace(one, **json.loads(needs.remainder)) for one, needs in transformations])
+    report = broker.register_many(
+        [replace(one, **json.loads(needs.remainder)) for one, needs in transformations], stored=True
+    )
     assert not report.refused, "the core has parsed them"
     return broker

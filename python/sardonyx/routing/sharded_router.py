@@ -61,4 +61,4 @@ class ShardedRouter:
         places, nothing = partitions.place(table), Broker(broker.settings)
         self._shards = [Router(site, self._router.sites, Broker(broker.settings), nothing) for _ in range(self._count)]
         for number, shard in enumerate(self._shards):
-            shard.broker.register_many(table.filter(pc.equal(places, number)))
+            shard.broker.register_many(table.filter(pc.equal(places, number)), stored=True)

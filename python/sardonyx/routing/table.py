@@ -91,7 +91,7 @@ class RoutingTable:
             unread = [letter.subscription_id for letter in report.refused if letter.kind != "duplicate_id"]
             self.wanted.register_many([(name, EVERYTHING) for name in unread if name is not None])
             for table in sharper:
-                self.wanted.register_many(table)
+                self.wanted.register_many(table, stored=True)
         self.wanted.unregister(former)
 
     def learn(self, news: Interests | Change) -> bool:

@@ -169,7 +169,7 @@ def registered(settings: SiteSettings) -> Broker:
     )
     found = {one.name: one.registered for one in records if one.kind == "subscription"}
     broker = Broker(BrokerSettings(limits=settings.limits))
-    broker.register_many(one for one in found.values() if one is not None)
+    broker.register_many((one for one in found.values() if one is not None), stored=True)
     return broker
 
 
@@ -285,7 +285,7 @@ def explain(settings: SiteSettings, document: Document) -> list[Taker]:
     def matching(site: str, neighbour: str, queries: pa.Table) -> list[Taker]:
         wanted = Broker(BrokerSettings(limits=settings.limits))
         for table in filters_of(queries):
-            wanted.register_many(table)
+            wanted.register_many(table, stored=True)
         return [Taker(site, neighbour, name, wanted[name].query) for name in wanted.match(document)]
 
     if (tables := link_tables(settings, known)) is None:

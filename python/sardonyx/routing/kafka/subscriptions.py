@@ -46,9 +46,9 @@ class LocalSubscriptions:
         )
         self.transformations.update(name for name, one in changed.items() if one and one.language == "xquery")
         # New ones first: who replaces a subscription by another one hears of a document twice rather than never.
-        reports = [self.broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")))]
+        reports = [self.broker.register_many(table.filter(pc.not_equal(table["language"], "xscl")), stored=True)]
         if self._population is not None:
-            reports.append(self._population.register_many(table))
+            reports.append(self._population.register_many(table, stored=True))
         # `register` writes nothing that is refused. If somebody else did, a former one of its id is gone from the
         # topic, and whoever starts later finds neither: so it is here.
         refused = {str(letter.subscription_id) for report in reports for letter in report.refused}
