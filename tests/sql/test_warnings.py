@@ -20,6 +20,7 @@ from tests.support.databases import sql
 INSERT = "INSERT INTO document (document_id, stream, payload) VALUES (%s, 'shop', %s)"
 LETTERS = "SELECT document_id, stream, subscription_id, kind FROM dead_letter ORDER BY number"
 
+SOON = timedelta(microseconds=1)
 Warnings = Callable[..., list[str]]
 
 
@@ -46,7 +47,7 @@ def warnings_of(installed: Store, database: str) -> Iterator[Warnings]:
 
 
 def test_dead_letters_name_their_documents(installed: Store, warnings_of: Warnings, database: str) -> None:
-    installed.register_many([Subscription("later", "<r>{/a}</r>", "xquery")], delay=timedelta(microseconds=1))
+    installed.register_many([Subscription("later", "<r>{/a}</r>", "xquery")], delay=SOON)
     update(installed)
     assert warnings_of(INSERT, "good", b"<a/>") == []
     (warning,) = warnings_of("INSERT INTO document (document_id, payload) VALUES ('bad', '<a>'), ('worse', '')")
@@ -61,13 +62,18 @@ def test_dead_letters_name_their_documents(installed: Store, warnings_of: Warnin
     assert warning.endswith("undecided for document number 1, and left out: 1, such as 'later'")
 
 
-@pytest.mark.parametrize("delay", [None, timedelta(microseconds=1)])
-def test_an_area_is_not_ignored(installed: Store, warnings_of: Warnings, database: str, delay: Any) -> None:
+@pytest.mark.parametrize(("delay", "is_removed"), [(None, False), (SOON, False), (SOON, True)])
+def test_an_area_is_not_ignored(
+    installed: Store, warnings_of: Warnings, database: str, delay: timedelta | None, is_removed: bool
+) -> None:
     area = {"type": "Point", "coordinates": [10, 50]}
     installed.register_many([("near", "/a"), ("other", "/b")], delay=delay)
     sql(database, f"UPDATE subscription SET area = '{json.dumps(area)}' WHERE subscription_id <> 'all'")
     update(installed)
     warnings_of(INSERT, "alert", b"<a/>")
+    if is_removed:
+        installed.unregister("near")
+        update(installed)
     sql(database, "SELECT match_waiting()")
     assert notified(installed) == {"alert": ["all"]}
     assert sql(database, LETTERS) == [("alert", "shop", "near", "unsupported")]

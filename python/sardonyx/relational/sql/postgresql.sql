@@ -403,7 +403,7 @@ RETURNS TABLE (document bigint, number bigint, kind text, message text) LANGUAGE
 DECLARE
     one bigint;
 BEGIN
-    IF NOT EXISTS (SELECT 1 FROM subscription WHERE area IS NOT NULL) THEN
+    IF NOT is_delayed AND NOT EXISTS (SELECT 1 FROM subscription WHERE area IS NOT NULL) THEN
         RETURN QUERY SELECT * FROM find_matches(documents, is_delayed, is_careful);
         RETURN;
     END IF;
@@ -412,7 +412,10 @@ BEGIN
     FROM find_matches(documents, is_delayed, is_careful) AS m
     LEFT JOIN LATERAL (
         SELECT 'unsupported' AS kind, 'only the service can compare areas; publish the document there' AS message
-        FROM subscription AS k WHERE k.number = m.number AND k.area IS NOT NULL OFFSET 0
+        WHERE CASE WHEN m.number > 0 THEN (SELECT k.area FROM subscription AS k WHERE k.number = m.number)
+            -- As JSON, because the column is missing while an upgrade of the store is postponed.
+            ELSE (SELECT to_jsonb(k) ->> 'area' FROM former_subscription AS k WHERE k.number = -m.number)
+        END IS NOT NULL OFFSET 0
     ) AS a ON true;
 EXCEPTION
     -- No document is to blame for these: a conflict, a lock that did not come in time, a full disk, missing rights.
