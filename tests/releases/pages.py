@@ -55,6 +55,9 @@ def write_inputs() -> None:
         documents: ORDER,
         "shipment.xml alerts/b.xml": SHIPMENT,
         "dump.xml": f"<dump><article>{ORDER}</article></dump>",
+        "dblp.xml": f"<!DOCTYPE dblp SYSTEM 'dblp.dtd'><dblp>{ORDER.replace('Pens', 'B&uuml;ro')}</dblp>",
+        "dblp.dtd": "<!ELEMENT dblp ANY> <!ENTITY uuml '&#252;'>",
+        "all.xml": f"<all>{f'<paper>{ORDER}</paper>' * 50}</all>",
         "queries.txt": "".join(f"//order[@total > {total}]\n" for total in range(50)),
         "alerts.yaml floods.yaml subscriptions.yaml subscriptions/a.yaml": "- {id: bright, query: /order}",
         "shipped.yaml same-burst.yaml": yaml.safe_dump([{"id": "shipped", "language": "xscl", "query": SHIPPED}]),
@@ -67,7 +70,8 @@ def write_inputs() -> None:
         for file in map(Path, names.split()):
             file.parent.mkdir(exist_ok=True)
             file.write_text(text)
-    Path("queries.txt.gz").write_bytes(gzip.compress(texts["queries.txt"].encode()))
+    for name in ("queries.txt", "dblp.xml", "all.xml"):
+        Path(f"{name}.gz").write_bytes(gzip.compress(texts[name].encode()))
     Path("more.jsonl.gz").write_bytes(gzip.compress(json.dumps({"payload": ORDER}).encode()))
     pq.write_table(pa.table({"payload": [ORDER]}), "orders.parquet")
     for name in ("order.dtd", "nitf-2-5.dtd"):

@@ -1,4 +1,7 @@
-"""Freezes the examples of a release's README and docs: `python -m tests.releases.writers.pages CHECKOUT COMMIT`."""
+"""Freezes the examples of a release's README and docs: `python -m tests.releases.writers.pages CHECKOUT COMMIT`.
+
+Pages that start Spark are left out from release 9a070ee on, because each takes the tests tens of seconds.
+"""
 
 import re
 import sys
@@ -23,5 +26,5 @@ if __name__ == "__main__":
     checkout, folder = Path(sys.argv[1]), FIXTURES / sys.argv[2] / "pages"
     folder.mkdir(parents=True, exist_ok=True)
     for page in [checkout / "README.md", *checkout.glob("docs/**/[a-z]*.md")]:
-        if examples := examples_of(page):
+        if (examples := examples_of(page)) and "from pyspark.sql import" not in examples:
             (folder / page.name).write_text(examples, encoding="utf-8")
