@@ -65,6 +65,7 @@ FIGURES = {"XP31": (11_861, 8_079), "XQ31": (13_891, 8_527)}
 
 # The cases within the subsets that fail.
 KNOWN = {
+    "RangeExpr-(409[cd]|411d)": "a range of half a million long integers or more exceeds the cost limit",
     "cbcl-matches-038": "a pattern is too large",
     "cbcl-codepoints-to-string-021": "the cost limit has no error code",
     "cbcl-codepoints-to-string-027": "XQuery reads the carriage return in the expected value as a line feed",

@@ -302,14 +302,16 @@ def many_searches() -> Case:
     """Searches that end at once, with more large patterns in turn than stay compiled."""
     patterns = ", ".join(f"'^y{i}x{{9000}}'" for i in range(300))
     search = "some $i in 1 to 100000, $a in //a, $p in ({}) satisfies matches($a, $p)"
-    return Case([search.format(patterns), search.format("'^y[a-z]{2,256}'")], f"<r>{'<a>x</a>' * 2_000}</r>", "xpath3")
+    return Case(
+        [search.format(patterns), search.format("'^[^x][a-z]{2,256}'")], f"<r>{'<a>x</a>' * 2_000}</r>", "xpath3"
+    )
 
 
 @_case
 def longest_numbers() -> Case:
     """Operations on numbers with almost as many digits as they may have."""
     tests = ("$n div $m = $i", "$n * 3 mod $m = -$i", "string($n + $i) = ''", "round($m + $i, 9) = 0", "$n + $i = 1e0")
-    numbers = "let $n := xs:integer(/r/n), $m := xs:decimal(/r/m) return some $j in 1 to 9999, $i in 1 to 9999"
+    numbers = "let $n := xs:integer(/r/n), $m := xs:decimal(/r/m) return some $j in 1 to 9999, $i in $j to 9999"
     document = f"<r><n>{'7' * 490}</n><m>3.{'1' * 490}</m></r>"
     return Case((f"{numbers} satisfies {test}" for test in tests), document, "xpath3")
 

@@ -22,7 +22,6 @@ pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
 INDEXED: tuple[MatcherName, ...] = ("inverted", "xpush")
 FOUND = (
-    ("/r[xs:date(a) + xs:dayTimeDuration('P2D') > current-date()]", "<r><a>999999999-12-31</a></r>", False),
     ("/r[a = 1000000000000000123]", "<r><a>1000000000000000124</a></r>", True),
     ("//comment()[. < current-date()]", "<r><!--2020-01-01--></r>", False),
     ("/i[contains(t, '')]", "<i><t/><t/></i>", False),

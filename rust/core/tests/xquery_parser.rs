@@ -186,7 +186,7 @@ fn refusals_say_what_and_where() {
         ("1, contains('a')", WrongArguments, 1, 4, "2"),
         ("<a k='' k=''/>", Type, 1, 9, "k"),
         ("$x", Variable, 1, 1, "$x"),
-        ("9223372036854775808", Limit, 1, 1, "9223372036854775808"),
+        ("9".repeat(1001).as_str(), Limit, 1, 1, "1000 digits"),
         ("doc('a') | doc('b')", Unsupported, 1, 12, "two documents in one query"),
         ("doc($doc)", Unsupported, 1, 1, "doc()"),
         ("collection()", Unsupported, 1, 1, "collection"),

@@ -97,7 +97,7 @@ class LookupMatcher:
         table = pa.Table.from_pylist([row for row, needs in new.values() if needs.refusal is None], tabular.SCHEMA)
         with self._turns:
             self._remove([name for name in {*removed, *new} if name in self._group_of])
-            refused = {name: error["message"] for _, name, error in self.broker.index.register(table)}
+            refused = {name: error["message"] for _, name, error in self.broker.index.register(table, stored=True)}
             groups = []
             for name, (_, given) in new.items():
                 needs = given._replace(refusal=refused[name]) if name in refused else given

@@ -183,8 +183,10 @@ impl<'d> Evaluation<'_, 'd> {
                     Ok(value @ (Atomic::BigInteger(_) | Atomic::BigDecimal(_))) => {
                         self.charge_text(value.read_bytes()).map(|()| true)
                     }
-                    // `false` would call a valid value invalid.
-                    Err(failure) if failure.as_overflow().is_some() => Err(self.failed(failure)),
+                    // The recommendation lets `castable` be false for dates and durations that are out of range.
+                    Err(failure) if failure.as_overflow() == Some(library::Overflow::Number) => {
+                        Err(self.failed(failure))
+                    }
                     cast => Ok(cast.is_ok()),
                 }
             }
