@@ -16,7 +16,11 @@ def test_a_backtest_counts_unreadable_values_in_the_api_and_the_console(client: 
         {"name": "p", "problem": "is not a number in XPath 1.0", "values": 2, "documents": 2, "examples": [example]}
     ]
     registered = client.put("/v1/subscriptions/dear", json={"query": "/a[p > 10]"})
-    for response in (registered, client.get("/subscriptions/dear"), client.get("/try", params={"query": "/a[p > 1]", "stream": "s"})):
+    for response in (
+        registered,
+        client.get("/subscriptions/dear"),
+        client.get("/try", params={"query": "/a[p > 1]", "stream": "s"}),
+    ):
         assert "2 unreadable values of p in 2 documents" in response.text
     page = client.get("/try", params={"query": "/a[p > 1]", "language": "xpath3", "stream": "s"}).text
     assert "1 unreadable value of p in 1 document: &#34;&lt;b&gt;&#34;" in page
@@ -35,3 +39,14 @@ def test_publishers_may_write_times_in_any_form(client: TestClient) -> None:
     assert [each["timestamp"] for each in client.get("/v1/documents").json()] == ["2025-03-09T00:00:00Z"] * 4
     refused = client.put("/v1/streams/s/documents/d", params={"timestamp": "03/09/2025"}, content="<a/>")
     assert (refused.status_code, "write the year first" in refused.text) == (422, True)
+
+
+def test_transformations_and_joins_may_ignore_namespaces(client: TestClient) -> None:
+    queries = {"xquery": "for $a in /a return <n>{$a/k/text()}</n>", "xscl": "/a[k->x] JOIN{x = y, 1 h} /b[k->y]"}
+    for language, query in queries.items():
+        fields = {"query": query, "language": language, "ignore_namespaces": True}
+        assert client.put(f"/v1/subscriptions/{language}", json=fields).is_success
+    for name in "ab":
+        client.put(f"/v1/streams/s/documents/{name}", content=f"<{name} xmlns='urn:{name}'><k>7</k></{name}>")
+    stories = [client.get(f"/v1/documents/{number}/story").json() for number in (1, 2)]
+    assert [[each["subscription_id"] for each in story["notifications"]] for story in stories] == [["xquery"], ["xscl"]]

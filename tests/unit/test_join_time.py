@@ -167,7 +167,7 @@ def test_timestamps_that_are_no_moments_are_dead_letters() -> None:
     assert state.stats()["join_documents"] == 1
 
     declared = joining(timestamps={"S": "/*/@t"}, ahead=LONGEST)
-    for text in ("-9223372036854", "9223372036854", "253402300800", "99999999999999999999"):
+    for text in ("-9223372036854", "253402300800000000.0", "25340230080000", "99999999999999999999"):
         assert told(declared, Document(text, f"<x t='{text}'>1</x>", "S"))[1] == ["timestamp"], text
 
 

@@ -132,7 +132,7 @@ def hints(index: _core.Index, subscription_id: str, documents: Sequence[Document
     """For an explanation: the values of some documents that one subscription cannot read."""
     tally = UnreadableTally(index, subscription_id)
     tally.add(documents)
-    lines = []
+    lines: list[str] = []
     for found in tally.found:
         lines += map(found.describe, found.examples)
         if found.values > len(found.examples):
