@@ -152,6 +152,17 @@ def test_a_stream_survives_new_joins_replays_and_null_timestamps(spark, tmp_path
     assert [rows.total() for rows in found] == [0, 5, 1, 20 + 15 + 2 * 20]
 
 
+@needs_spark_4
+@pytest.mark.parametrize(("document_id", "warns"), [("uuid()", True), ("string(value)", False)])
+def test_a_stream_with_random_values_gets_a_warning(spark, tmp_path, caplog, document_id, warns):
+    publish_generation(Oracle(SETTINGS).broker, tmp_path / "g")
+    options = {"payload": "id", "document_id": "id", "write_joined": print, "joins_on": "executors"}
+    documents = spark.readStream.format("rate").load().selectExpr(f"{document_id} AS id")
+    with configured(spark, STATE_STORE):
+        match_each_batch(tmp_path / "g", tmp_path / "state", print, **options).attach(documents)
+    assert ("computes the stream twice" in caplog.text) == warns
+
+
 def test_the_choice_of_where_to_join_is_checked(spark, tmp_path):
     def each(name, **options):
         return match_each_batch(tmp_path / "g", tmp_path / name, print, payload="id", document_id="id", **options)

@@ -72,6 +72,7 @@ class BucketJoins:
     def attach(self, documents: DataFrame, columns: tuple[str | Column | None, ...], is_new: bool) -> DataFrame:
         """The stream to write with `foreachBatch`; raises `SettingsError` if this Spark cannot run it."""
         _check(documents.sparkSession, is_new)
+        _warn_if_random(documents)
         from sardonyx.spark.joins.buckets.processor import BucketProcessor
 
         slot = self._slot = Slot()
@@ -149,6 +150,15 @@ class BucketJoins:
             task = replace(task, carried=carried_segments(spark, batch_id, task, moved))
             self._repairs += task.carried
         return task
+
+
+def _warn_if_random(documents: DataFrame) -> None:
+    patterns = getattr(documents.sparkSession._jvm, "org.apache.spark.sql.catalyst.trees.TreePattern")
+    if documents._jdf.queryExecution().analyzed().containsPattern(patterns.EXPRESSION_WITH_RANDOM_SEED()):
+        _LOG.warning(
+            'the stream has a random expression such as uuid(), and joins_on="executors" computes the stream twice: '
+            "joins and filters can see different ids or documents. Derive the value from the source's columns"
+        )
 
 
 def _check(spark: SparkSession, is_new: bool) -> None:
