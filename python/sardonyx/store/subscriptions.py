@@ -380,7 +380,7 @@ class Registration:
             joins = sa.select(*(_subscription[name] for name in FIELDS)).where(_subscription.language == "xscl")
             joins = joins.where(is_in_force(connection)).order_by(_subscription.version)
             for stored in as_tables(connection, joins, tabular.SCHEMA):
-                index.register(stored)
+                index.register(stored, stored=True)
             # A row that replaces a join by a filter may break a cycle.
             index.unregister(table.filter(pc.not_equal(table["language"], "xscl"))["subscription_id"].to_pylist())
             yield from ((rows[at], error) for at, error in _compile(index, table.take(rows)))

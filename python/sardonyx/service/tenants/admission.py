@@ -198,7 +198,7 @@ class _Admission:
             number: exceeded("joins", most, "too many joins") for number in new[max(most - len(known), 0) :]
         }
         kept = [each for each in stored if each.language == "xscl" and each.subscription_id not in replaced]
-        judge.register_many([self._shown(each) for each in kept])
+        judge.register_many([self._shown(each) for each in kept], stored=True)
         joins = {number: row for number, row in rows.items() if row["language"] == "xscl" and number not in errors}
         for number, row in joins.items():
             fields = {name: row[name] for name in FIELDS} | {"stream": self._scope.shown(row["stream"] or _UNNAMED)}

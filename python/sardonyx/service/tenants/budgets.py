@@ -41,7 +41,7 @@ _Owners = list[tuple[Owner, list[str]]]
 def match_alone(settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document) -> Matches:
     """Match a document with a few subscriptions, on a budget of their own."""
     broker = Broker(settings)
-    broker.register_many(subscriptions)
+    broker.register_many(subscriptions, stored=True)
     return Matches.of_batch(broker, [document])
 
 

@@ -73,7 +73,7 @@ class JoinEngine:
         self._broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
         new = (row for version, row, _ in rows if self.versions.get(row.subscription_id) != version)
         shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
-        for letter in self._broker.register_many(shown).refused:
+        for letter in self._broker.register_many(shown, stored=True).refused:
             report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
         self.versions = versions
         self.extents = {name: extent for name in versions if (extent := extent_of(self._broker, name))}
