@@ -115,7 +115,7 @@ class PartSelector:
         settings: BrokerSettings, subscriptions: Sequence[Subscription], document: Document, found: Selections
     ) -> Broker:
         broker = Broker(settings)
-        for letter in broker.register_many(subscriptions).refused:
+        for letter in broker.register_many(subscriptions, stored=True).refused:
             found.give_up(document, [str(letter.subscription_id)], letter.message, letter.kind)
         return broker
 

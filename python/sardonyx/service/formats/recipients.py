@@ -148,7 +148,7 @@ class Recipients:
         if not transformations:
             return {}
         broker = Broker(self._references.streams.settings.broker)
-        broker.register_many(transformations)
+        broker.register_many(transformations, stored=True)
         return broker.match_batch([document]).results()[0]
 
     def _followers(self, names: Iterable[str], document: Document, matched: Container[str]) -> list[str]:
