@@ -16,7 +16,7 @@ from spark_support import configured, drop, wait_until
 from tests.support.storage import mount
 
 from sardonyx.cli.places import check_source
-from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline
 from sardonyx.spark.pipeline import skipped
 from sardonyx.spark.pipeline.advice import lossy_options
 from sardonyx.spark.pipeline.settings import SourceSettings
@@ -63,6 +63,19 @@ def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark
     run_pipeline(pipeline(tmp_path, str(inbox)), spark=spark)
     assert notified(spark, tmp_path) == sorted(os.listdir(inbox))
     assert told(caplog) == {}
+
+
+@pytest.mark.parametrize("options", [{}, {"MaxFileAge": "7d"}])
+def test_a_stream_of_the_user_is_warned_of_the_default_age(spark, tmp_path, caplog, options):
+    dated(tmp_path / "in", "a.xml", 0)
+    dated(tmp_path, "s.txt", 0, "/order\n")
+    each = match_each_batch(
+        tmp_path / "s.txt", tmp_path / "state", lambda *_: None, payload="value", document_id="value"
+    )
+    each.attach(spark.readStream.options(**options).text(f"{tmp_path}/in")).trigger(
+        availableNow=True
+    ).start().awaitTermination()
+    assert caplog.text.count(f"{tmp_path}/in that are seven days older") == (not options)
 
 
 @pytest.mark.parametrize("is_stream", [False, True])

@@ -16,6 +16,8 @@ import pyarrow as pa
 from pyspark import Accumulator, AccumulatorParam, SparkContext
 from pyspark.sql import SparkSession
 
+from sardonyx.spark.portability import is_connect
+
 __all__ = ["collector", "logging_on_driver"]
 
 TASK_WARNINGS = 20
@@ -44,10 +46,11 @@ def collector(context: SparkContext, target: Any) -> Accumulator[Any]:
 def logging_on_driver(function: ArrowFunction, spark: SparkSession) -> ArrowFunction:
     """A function for `mapInArrow` whose warnings reach the driver's logger `sardonyx`, not only an executor's file.
 
-    Returns the function itself in a session without a `SparkContext`, such as one of Spark Connect.
+    Returns the function itself on Spark Connect, which has no accumulators.
     """
-    context = getattr(spark, "sparkContext", None)
-    return function if context is None else partial(_relayed, function, _warnings(context), uuid.uuid4().hex)
+    if is_connect(spark):
+        return function
+    return partial(_relayed, function, _warnings(spark.sparkContext), uuid.uuid4().hex)
 
 
 @cache

@@ -118,7 +118,8 @@ def run_pipeline(
     _defaults(settings)  # refuses an unknown profile before the JVM starts
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
     session = spark or local_session(settings.cores, settings=state_store | settings.spark)
-    opened = OpenedFiles(session) if settings.checkpoint is not None and settings.source.is_read_by_tasks else None
+    opens_files = settings.source.format == "binaryFile" and settings.source.is_read_by_tasks
+    opened = OpenedFiles(session) if opens_files and settings.checkpoint is not None else None
     run_documents(source_documents(session, settings, opened), settings, on_batch or (lambda _: None), Hooks(), opened)
 
 

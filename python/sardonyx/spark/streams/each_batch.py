@@ -24,6 +24,7 @@ from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.file_age import warn_of_file_age
 from sardonyx.spark.streams.followed import FollowedSubscriptions
 from sardonyx.subscriptions.tabular import Defaults
 
@@ -175,6 +176,8 @@ class EachBatch:
         if isinstance(self._joins, BucketJoins):
             self._joins.check_attached(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
+        if self.matcher is None:
+            warn_of_file_age(batch.sparkSession)
         self._process(batch, batch_id)
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002

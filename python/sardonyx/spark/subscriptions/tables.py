@@ -78,9 +78,14 @@ class TableSource(Source):
             # Sorted, so that the same rows give the same index, however Spark scans them.
             rows = to_arrow(self._rows()).sort_by(_HASH)
             built = registered(sum(rows[_HASH].to_pylist()), rows.drop_columns(_HASH), settings, defaults)
-            details = self._details()
-            is_atomic = details.get("Provider", "").lower() in _TRANSACTIONAL
-            writer = None if is_atomic else self._writer(details.get("Location"))
+        is_atomic, writer = False, None
+        try:
+            with _reading(self.name):
+                details = self._details()
+                is_atomic = details.get("Provider", "").lower() in _TRANSACTIONAL
+                writer = None if is_atomic else self._writer(details.get("Location"))
+        except SubscriptionFileError as error:  # a catalog may grant the rows, but not the files
+            built = built._replace(warnings=(*built.warnings, f"cannot check whether a job is writing {error}"))
         warnings = (*built.warnings, *([] if rows.num_rows else [f"{self.name} is empty, so nothing matches"]))
         warnings += () if writer is None else (f"{self.name} may be incomplete: {writer}",)
         return built._replace(warnings=warnings, quiet_s=math.inf if is_atomic else 0.0, writer=writer)
