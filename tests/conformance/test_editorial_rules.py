@@ -39,7 +39,7 @@ def test_a_large_rule_set_gets_all_answers_by_default() -> None:
     rules = {
         f"{name} {at}": rule.replace("|", f"|x{at}|", 1) for name, rule in PATTERN_RULES.items() for at in range(15)
     }
-    rules |= {"uncited": UNCITED, "cited": UNCITED.replace("see also ", "")}
+    rules |= {"uncited": UNCITED, "cited": UNCITED.replace("see also ", "").replace(" or $e/self::xref", "")}
     cheap = {f"{at}": f"//sec[@id = 'none{at}']" for at in range(1_600)}
     broker = Broker()
     assert not broker.register_many((name, rule, "xpath3") for name, rule in (rules | cheap).items()).refused

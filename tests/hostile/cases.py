@@ -301,7 +301,7 @@ def growing_replacements() -> Case:
 def many_searches() -> Case:
     """Searches that end at once, with more large patterns in turn than stay compiled."""
     patterns = ", ".join(f"'^y{i}x{{9000}}'" for i in range(300))
-    search = "some $i in 1 to 100000, $a in //a, $p in ({}) satisfies matches($a, $p)"
+    search = "some $i in 1 to 100000, $a in //a, $p in ({}) satisfies matches($a || $i, $p)"
     return Case(
         [search.format(patterns), search.format("'^[^x][a-z]{2,256}'")], f"<r>{'<a>x</a>' * 2_000}</r>", "xpath3"
     )

@@ -164,7 +164,8 @@ def test_functions_that_xpath_has_of_later_versions(count: int) -> None:
 
 
 def words(text: str) -> list[str]:
-    return re.findall(r"(?:[^\W_]|[\u0300-\u036f])+", unicodedata.normalize("NFKC", text).replace("İ", "i").casefold())
+    folded = unicodedata.normalize("NFKC", text).casefold().replace("i\u0307", "i")
+    return re.findall(r"(?:[^\W_]|[\u0300-\u036f])+", folded)
 
 
 @rounds(5, 200)

@@ -57,11 +57,7 @@ def test_operations_agree_with_saxon() -> None:
         *(f"$a {op} $b" for op in ("+", "-", "*", "lt", "eq")),
         *(f"if ($b = 0) then 0 else $a {op} $b" for op in ("mod", "idiv")),
         *(f"{name}($a)" for name in ("abs", "floor", "ceiling", "round", "xs:integer", "xs:decimal", "boolean", "-")),
-        *(
-            f"{name}($a, {places})"
-            for name in ("round", "round-half-to-even")
-            for places in (-3, -1, 1, 29)
-        ),
+        *(f"{name}($a, {places})" for name in ("round", "round-half-to-even") for places in (-3, -1, 1, 29)),
         *(f"{name}(($a, $b, 7))" for name in ("sum", "min", "max")),
         "xs:double($a) eq xs:double(string($a))",
         "count(distinct-values(($a, $b, $a + 0, $a + 1)))",

@@ -1,8 +1,13 @@
 """Constant patterns, flags and replacements are checked at registration, wherever they stand."""
 
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
 import pytest
 
 from sardonyx import Broker, Subscription, errors
+from sardonyx.store import Store
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 
@@ -94,6 +99,17 @@ def test_the_check_is_bounded() -> None:
     broker.register("branches", f"/a[matches(., concat({branches}))]", language="xpath3")
     Broker().register("doubled", f"let $v0 := 'x'{doubled} return /a[matches(., $v60)]", language="xpath3")
     assert broker.match(f"<a>{'b' * 60}</a>") == ["branches"]
+
+
+def test_a_store_keeps_matching_what_an_earlier_release_accepted(tmp_path: Path) -> None:
+    query = r"/a[some $p in ('cat', '\bdog') satisfies matches(., $p)]"
+    with Store(tmp_path / "store.db") as store:
+        report = store.register_many([("old", "/a", "xpath3"), ("new", query, "xpath3")])
+        assert [letter.subscription_id for letter in report.refused] == ["new"]
+    with closing(sqlite3.connect(tmp_path / "store.db")) as connection, connection:
+        connection.execute("UPDATE subscription SET query = ?", (query,))
+    with Store(tmp_path / "store.db") as store:
+        assert store.broker().match("<a>cat</a>") == ["old"]
 
 
 def test_xpath_takes_only_literals() -> None:
