@@ -7,12 +7,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from benchmarks.rules import SYNTAXES, invoices, rules_of
 from click.testing import CliRunner
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.cli import codes, main
 from sardonyx.subscriptions.unreadable import Unreadable, UnreadableTally
 from tests.cli.output import json_lines
+from tests.support.shared_data import needs_data
 
 PROBE = (
     "<probe site='north'><m kind='rate' v='3.2e-9'/><m kind='shift' v='+12.5'/><m kind='ok' v='yes'/>"
@@ -190,3 +192,16 @@ def test_a_long_condition_is_searched_within_the_budget() -> None:
     tally = UnreadableTally(broker.index)
     tally.add(["<a><p>1,5</p></a>"])
     assert (tally.found, tally.cut_short) == ((), 1)
+
+
+@needs_data
+@pytest.mark.parametrize("syntax", SYNTAXES)
+def test_real_rules_read_all_values_of_valid_invoices(syntax: str) -> None:
+    rules, broker = rules_of(syntax), Broker()
+    broker.register_many(
+        Subscription(str(number), each.query, "xpath3", rules.namespaces) for number, each in enumerate(rules.asserts)
+    )
+    documents = [Document(str(number), payload) for number, payload in enumerate(invoices(syntax))]
+    assert found(broker, *documents) == ()
+    damaged = re.sub(rb"(PayableAmount[^>]*>[-\d]+)\.", rb"\1,", invoices(syntax)[0])
+    assert any(each.name.endswith("PayableAmount") for each in found(broker, Document("damaged", damaged)))
