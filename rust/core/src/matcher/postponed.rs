@@ -66,7 +66,7 @@ pub(super) fn decide(
             match outcome {
                 Ok(true) => verdicts.hold(snapshot, *number, stream, view.subscriptions_of(*row)),
                 Ok(false) => {}
-                Err(error) if matches!(error, EvaluateError::CostLimit { .. }) => return true,
+                Err(EvaluateError::CostLimit { .. }) => return true,
                 // A larger allowance would not help.
                 Err(error) => verdicts.fail(snapshot, *number, stream, view.subscriptions_of(*row), &error),
             }
