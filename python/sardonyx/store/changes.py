@@ -95,9 +95,10 @@ def read_areas(connection: sa.Connection, since: int | None) -> dict[str, str | 
 def first_with_area(connection: sa.Connection, since: int) -> str | None:
     """The id of some subscription with an area that was registered after a version."""
     known = tables.subscription.c
-    return connection.scalar(
+    found: str | None = connection.scalar(
         sa.select(known.subscription_id).where(known.version > since, known.area.is_not(None)).limit(1)
     )
+    return found
 
 
 def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:
