@@ -155,7 +155,7 @@ class Driver:
         index = IndexReference(generation.path, generation.content_hash, LIMITS.for_core(), LIMITS.cost_limit)
         task = WitnessTask(index, {"cost_limit": LIMITS.cost_limit, **self.settings.for_core()}, self.now_us)
         columns = [documents[name] for name in ("payload", "document_id", "stream", "timestamp")]
-        columns.append(pa.array([False] * documents.num_rows))
+        columns.append(pa.nulls(documents.num_rows, pa.string()))
         parts = pa.chunked_array(list(task([tuple(columns)]))).combine_chunks()
         found = dict(zip(("timestamp_us", "witnesses", "errors"), parts.flatten(), strict=True))
         rows = pa.table({"document_id": documents["document_id"], "stream": documents["stream"], **found})

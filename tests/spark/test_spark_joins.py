@@ -194,6 +194,20 @@ def test_a_null_among_timestamps_is_a_dead_letter_unless_the_document_says_it(sp
     }
 
 
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
+@pytest.mark.parametrize(
+    ("kind", "times"),
+    [("string", ["2026-05-01T12:00:00Z", "Fri, 01 May 2026 12:10:00 GMT"]), ("bigint", [1777636800, 1777637400])],
+)
+def test_times_that_spark_does_not_read_are_no_nulls(spark, joins_on, kind, times):
+    given = [(name, "<order/>", "S", time) for name, time in zip(("a", "b", "null"), [*times, None], strict=True)]
+    documents = spark.createDataFrame(given, f"document_id string, payload string, stream string, timestamp {kind}")
+    followed = Subscription("j", "//order->o FOLLOWED BY{o = p, INF} //order->p", "xscl")
+    rows = join(documents, [followed], joins_on=joins_on, **COLUMNS).collect()
+    assert [row.document_ids for row in rows if row.error is None] == [["a", "b"]]
+    assert [(row.document_id, row.error.kind) for row in rows if row.error is not None] == [("null", "timestamp")]
+
+
 def test_documents_that_joins_publish_are_matched_too(spark):
     documents = spark.createDataFrame(
         [("o", "<order><sku>K</sku></order>", 0), ("s", "<ship><sku>K</sku></ship>", 1)],

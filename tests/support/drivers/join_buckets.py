@@ -109,7 +109,7 @@ class Cluster:
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
         task = task if as_table else self._repairing(task)
-        table = table_of(documents).append_column("undated", pa.repeat(False, len(documents)))
+        table = table_of(documents).append_column("undated", pa.nulls(len(documents), pa.string()))
         parts = table.to_batches(self.random.randint(len(documents) // 2, len(documents)) or 1)
         sent = [tuple(row.values()) for part in parts for batch in task.route([part]) for row in batch.to_pylist()]
         self.random.shuffle(sent)

@@ -172,8 +172,10 @@ class BatchJoins:
 def _witnesses(documents: DataFrame, task: WitnessTask) -> DataFrame:
     """`document_id`, `stream`, `timestamp` and the fields of `schemas.WITNESSES`, from `witness_columns`."""
     parts = column_function(task)(*map(sf.col, documents.columns)).alias("parts")
-    kept = ("document_id", "stream", "timestamp")
-    return documents.select(*kept, parts).select(*kept, "parts.*")
+    kept = ("document_id", "stream")
+    # The task reads whole numbers, and texts that Spark cannot read.
+    given = sf.when(sf.col("undated").isNull(), sf.col("timestamp")).otherwise(sf.col("parts.timestamp_us"))
+    return documents.select(*kept, "timestamp", "undated", parts).select(*kept, given.alias("timestamp"), "parts.*")
 
 
 def _only_dated(witnesses: pa.Table, declared: Iterable[str] | None, rows: list[pa.RecordBatch]) -> pa.Table:
