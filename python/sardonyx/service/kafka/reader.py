@@ -18,6 +18,8 @@ _BYTES = 16 * 1024 * 1024
 _POLL_SECONDS = 0.2
 _RENEW_SECONDS = 3600.0
 """Kafka expires the offsets of a group without members, unless they are committed again."""
+_NO_TOPIC_ID = "A" * 22
+"""The id of every topic of a broker without topic ids, such as Kafka before 2.8."""
 
 
 class Reader:
@@ -58,7 +60,7 @@ class Reader:
             raise KafkaException(error)
         if stored and topic.topic_id not in stored:
             LOG.warning("the topic %s was re-created; records of the former one that were unread are lost", name)
-        known = self._starts(places, topic.topic_id, (stored or {}).get(topic.topic_id, {}))
+        known = self._starts(places, topic.topic_id, stored or {})
         if skips_history and not known:
             known = {each.partition: consumer.get_watermark_offsets(each, clients.WAIT_S)[1] for each in places}
         positions = {each.partition: known.get(each.partition) for each in places}
@@ -68,18 +70,23 @@ class Reader:
         self.commit()  # fails before anything is read if the group is another application's
         consumer.assign(starts)
 
-    def _starts(self, committed: list[TopicPartition], topic_id: str, stored: Mapping[int, int]) -> dict[int, int]:
-        starts = dict(stored)
+    def _starts(
+        self, committed: list[TopicPartition], topic_id: str, stored: Mapping[str, Mapping[int, int]]
+    ) -> dict[int, int]:
+        own = stored.get(topic_id, {})
+        # Where topics have no ids, missing committed offsets are the only sign that the topic was re-created.
+        starts = dict(own) if topic_id != _NO_TOPIC_ID else {}
         # The metadata names the topic's id, except in offsets that somebody else has set.
         valid = [each for each in committed if each.offset >= 0 and (each.metadata or topic_id) == topic_id]
         for each in valid:
-            if each.metadata and stored.get(each.partition, each.offset) < each.offset:
+            # A restored store has nothing of a partition or topic that is newer than its backup.
+            saved = own.get(each.partition, 0 if stored else each.offset)
+            starts[each.partition] = min(saved, each.offset) if each.metadata else each.offset
+            if starts[each.partition] < each.offset:
                 LOG.warning(
                     "%s, partition %d: the store lacks the records from offset %d on, as after a restore; reading "
-                    "them again", self._name, each.partition, stored[each.partition],
+                    "them again", self._name, each.partition, saved,
                 )  # fmt: skip
-            else:
-                starts[each.partition] = each.offset
         return starts
 
     def take(self) -> list[Received]:

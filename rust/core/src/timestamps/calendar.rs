@@ -137,6 +137,8 @@ impl<'t> Reader<'t> {
         let length = self.digits();
         let year = self.number(2..=4)?;
         match length {
+            // In `4 May 13:15`, the year is missing.
+            2 if self.rest.first() == Some(&b':') => None,
             2 if year < 50 => Some(2000 + year),
             2 | 3 => Some(1900 + year),
             4 => Some(year),
@@ -201,7 +203,8 @@ impl<'t> Reader<'t> {
             }
             return None;
         }
-        let offset = match self.one_of(b"+-") {
+        let minus = self.rest.strip_prefix("\u{2212}".as_bytes()).map(|rest| self.rest = rest).map(|()| b'-');
+        let offset = match minus.or_else(|| self.one_of(b"+-")) {
             Some(sign) if named.unwrap_or(0) == 0 => self.offset()? * if sign == b'-' { -1 } else { 1 },
             Some(_) => return None,
             None if name.is_empty() => {
