@@ -166,6 +166,8 @@ impl<'t> Reader<'t> {
         let next = |reader: &mut Self| match separator {
             _ if is_basic && reader.digits() == 0 => Some(None),
             _ if is_basic => reader.number(2..=2).map(Some),
+            // In ISO 8601, `13.5` is half past one.
+            Some(b'.') if reader.one_of(b".").is_some() => reader.number(2..=2).map(Some),
             Some(separator) if reader.one_of(&[separator]).is_some() => reader.number(1..=2).map(Some),
             _ => Some(None),
         };
