@@ -86,7 +86,7 @@ def local_session(
             session = _launch(cores, {"spark.app.name": app_name, "spark.driver.memory": driver_memory}, settings)
             session.sparkContext.setLogLevel(log_level)
             _OWN.add(session)
-            if session.sparkContext.master.partition("[")[0] != "local":
+            if str(session.sparkContext.master).partition("[")[0] != "local":
                 atexit.register(session.sparkContext.stop)  # otherwise the cluster takes the exit for a failure
     else:
         if session in _OWN:
