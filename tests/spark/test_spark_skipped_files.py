@@ -51,17 +51,19 @@ def told(caplog) -> dict[str, list[str]]:
 
 def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark, tmp_path, caplog):
     inbox = tmp_path / "in"
-    as_before = pipeline(tmp_path, {"path": str(inbox), "options": {"maxFileAge": "7d", "maxFilesPerTrigger": 1}})
+    as_before = pipeline(tmp_path, {"path": str(inbox), "options": {"maxFileAge": "7d", "maxFilesPerTrigger": 2}})
     dated(inbox, "read, then forgotten.xml", 100)
+    dated(inbox, "reused.xml", 99)
     dated(inbox, "today.xml", 0)
     with configured(spark, {"spark.sql.streaming.fileSource.log.compactInterval": "2"}):
         run_pipeline(as_before, spark=spark)
     dated(inbox, "8 days.xml", 8)
     dated(inbox, "1970.xml", time.time() // DAY_S - 1)
+    dated(inbox, "reused.xml", 1)  # Spark has forgotten the name, and reads the new file
     run_pipeline(as_before, spark=spark)
     assert told(caplog) == {"old": ["1970.xml", "8 days.xml"]}
     run_pipeline(pipeline(tmp_path, str(inbox)), spark=spark)
-    assert notified(spark, tmp_path) == sorted(os.listdir(inbox))
+    assert notified(spark, tmp_path) == sorted([*os.listdir(inbox), "reused.xml"])
     assert told(caplog) == {}
 
 

@@ -182,8 +182,11 @@ class SkippedFiles:
             folder = open_folder(folder.uri, "checkpoint", self._spark)
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0
+        changed: dict[str, Listed] = {}
         for logged in checkpoint.logs.files():
-            file, newest_ms = files.pop(logged.path, None), max(newest_ms, logged.modified_ms)
+            # Under a limit on the age of files, Spark forgets a name and can take it again.
+            file = files.pop(logged.path, None) or changed.pop(logged.path, None)
+            newest_ms = max(newest_ms, logged.modified_ms)
             if logged.offset > offset:
                 continue
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
@@ -194,7 +197,8 @@ class SkippedFiles:
                 read_later[logged.path] = read_ms
             # Older JVMs give modification times in whole seconds.
             if file is not None and file.modified_ms not in (read_ms, read_ms - read_ms % 1000):
-                yield "changed", file
+                changed[logged.path] = file
+        yield from (("changed", file) for file in changed.values())
         self._checked_offset = offset
         if read_later != stored:
             folder.write_json(_OPENED, read_later)

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import io
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple
-from urllib.parse import unquote, urlsplit
+from itertools import islice
+from typing import IO, NamedTuple
+from urllib.parse import unquote
 
-from sardonyx.system.storage import Folder
+from sardonyx.system.storage import Folder, LocalFolder
 
 __all__ = ["LoggedFile", "SparkLogs"]
 
+_AUTHORITY = re.compile(r"^[^:/]+:(?://[^/]*)?")
 _FILE_LOG = re.compile(r"([0-9]+)(\.compact)?")
 
 
@@ -62,14 +66,24 @@ class SparkLogs:
         return int(end.get("logOffset", -1) if isinstance(end, dict) else end)
 
     def files(self) -> Iterator[LoggedFile]:
-        """Every file that such a query has ever taken."""
+        """Every file that such a query has ever taken, one at a time: the log grows for as long as the query lives."""
         log = self.folder / "sources" / "0"
         names = sorted((int(found[1]), found[0]) for found in map(_FILE_LOG.fullmatch, log.plain_names()) if found)
         # A compacted entry repeats all earlier ones.
         first = max((number for number, name in names if name.endswith(".compact")), default=0)
         for name in (name for number, name in names if number >= first):
-            for entry in map(json.loads, (log.read_plain(name) or b"").splitlines()[1:]):
-                yield LoggedFile(unquote(urlsplit(entry["path"]).path), entry["timestamp"], entry["batchId"])
+            with _opened(log, name) as lines:
+                for line in islice(lines, 1, None):
+                    entry = json.loads(line.decode())
+                    yield LoggedFile(unquote(_AUTHORITY.sub("", entry["path"])), entry["timestamp"], entry["batchId"])
 
     def _last(self, log: str) -> int:
         return max((int(name) for name in (self.folder / log).plain_names() if name.isdecimal()), default=-1)
+
+
+def _opened(folder: Folder, name: str) -> IO[bytes]:
+    """A file of Spark's logs; empty if Spark has just deleted it. A remote one is fetched whole."""
+    if isinstance(folder, LocalFolder):
+        with suppress(FileNotFoundError):
+            return open(folder.path / name, "rb")
+    return io.BytesIO(folder.read_plain(name) or b"")
