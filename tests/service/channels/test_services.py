@@ -167,6 +167,15 @@ def test_a_mail_has_its_whole_subject_and_text_in_short_lines(mailbox, script):
     assert max(map(len, mail.raw.splitlines())) <= 998
 
 
+@pytest.mark.parametrize("script", SENTENCES)
+def test_a_mail_fits_message_bytes_as_it_is_encoded(mailbox, script):
+    channel = Channel("c", ChannelSettings(url=mailbox.url(), message_bytes=8000))
+    assert list(deliver(channel, [Item("Storm", (SENTENCES[script] * 3000)[:19_000])], "ana@example.org"))
+    (mail,) = mailbox.mails
+    assert 6000 < len(mail.raw.partition(b"\r\n\r\n")[2]) <= 8000
+    assert "(shortened)" in mail.text
+
+
 def test_a_message_without_room_for_its_notification_is_not_sent(vendor):
     channel = Channel("c", ChannelSettings(url=SERVICES["Twilio"][0]))
     title, body, _ = compose([Item("Storm")], channel.layout(None), f"Unsubscribe: https://example.org/{'x' * 125}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import html
 import json
+import quopri
 import re
 from typing import Any
 
@@ -70,11 +71,15 @@ class Rendering:
             if self._plugin.body_maxlen < min(usual_maxlen, len(arguments["body"].rstrip())):
                 return False
             heading = self._title_length(call["title"]) + _TITLE_MARKUP if call["title"] else 0
-            if heading + self._length(call["body"]) + self._added > self.size:
+            if heading + self._body_length(call["body"]) + self._added > self.size:
                 return False
             if self._traits.json_size and len(json.dumps(call["title"] + call["body"])) > self._traits.json_size:
                 return False
         return True
+
+    def _body_length(self, body: str) -> int:
+        """A mail is quoted-printable, which triples each byte beyond ASCII."""
+        return len(quopri.encodestring(body.encode()).replace(b"\n", b"\r\n")) if self._is_smtp else self._length(body)
 
     def _title_length(self, title: str) -> int:
         """Some plugins escape a title only while they send, and then as they escape a body."""

@@ -44,7 +44,9 @@ class ChannelSettings(Settings, frozen=True):
     )
     confirmations_per_day: int = Field(default=100, ge=1, description="Unanswered confirmation requests of one tenant.")
     message_bytes: int | None = Field(
-        default=None, ge=100, description="The size of a message. `null`: the service's limit; for mail 200,000."
+        default=None,
+        ge=100,
+        description="The size of a message. `null`: the service's limit; for mail 200,000, without its headers.",
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
     timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")
