@@ -165,3 +165,13 @@ def test_a_matcher_names_what_it_leaves_out(copy: str | None, caplog: pytest.Log
                 assert matcher.match_batch(["<a/>"]).ids() == [["short"]]
     assert caplog.text.count("joins that a Matcher leaves out: 1, such as 'pair'") == 1
     assert caplog.text.count("cannot verify, and never matches: 1; the first is 'long'") == 1
+
+
+@pytest.mark.parametrize("payload", ["<a>x<b/>y</a>", "<a><!--c-->xy</a>", "<a>xy<b/></a>", "<a><b>xy</b></a>"])
+def test_a_comparison_that_libxml2_gets_wrong_is_never_silent(installed, warnings_of, payload):
+    installed.register_many([("element", "/a[. = 'xy'][not(c)]"), ("text", "/a[string(.) = 'xy'][not(c)]")])
+    update(installed)
+    warnings = warnings_of(INSERT, "d", payload.encode())
+    found = notified(installed)["d"]
+    assert "text" in found
+    assert ["markup before its second character" in each for each in warnings] == ([] if "element" in found else [True])

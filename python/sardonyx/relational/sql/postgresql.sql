@@ -232,6 +232,24 @@ EXCEPTION
 END
 $$;
 
+-- A document for xpath(). libxml2 compares an element with a text by a hash of the first two characters, which is
+-- wrong if markup comes before the second. Nobody compares with texts that start with indentation.
+CREATE OR REPLACE FUNCTION sardonyx_verifiable(document_id text, payload bytea) RETURNS xml LANGUAGE plpgsql AS $$
+DECLARE
+    content xml := document_content(payload);
+BEGIN
+    IF xpath_exists(
+        '//*[* or comment() or processing-instruction()][not(. = string(.))][normalize-space(substring(., 1, 1))]',
+        content
+    ) THEN
+        RAISE WARNING 'sardonyx: an element of document % has markup before its second character, so filters may miss it',
+            quote_literal(document_id)
+            USING HINT = 'Compare string(a) in place of the element a, or use Store.publish.';
+    END IF;
+    RETURN content;
+END
+$$;
+
 -- What xpath() says of a boolean expression: 'true', 'false', or the error that it raises.
 CREATE OR REPLACE FUNCTION xpath_answer(expression text, content xml) RETURNS text LANGUAGE plpgsql STRICT AS $$
 DECLARE
@@ -385,7 +403,8 @@ BEGIN
             WHEN a.answer <> 'true' THEN a.answer END
     FROM undecided AS u
     CROSS JOIN LATERAL (
-        SELECT document_content(k.payload) AS content FROM document AS k WHERE k.number = u.document OFFSET 0
+        SELECT sardonyx_verifiable(k.document_id, k.payload) AS content FROM document AS k
+        WHERE k.number = u.document OFFSET 0
     ) AS d
     CROSS JOIN LATERAL unnest(u.numbers) AS n (number)
     CROSS JOIN LATERAL (SELECT k.xpath FROM verification AS k WHERE k.number = n.number OFFSET 0) AS v
