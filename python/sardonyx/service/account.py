@@ -273,6 +273,7 @@ class Account(Queries):
         if known is not None and known.suspended_at is not None:
             since = f"{known.suspended_at:%Y-%m-%d %H:%M} UTC"
             state = ", and the join starts empty" if subscription.language == "xscl" else ""
+            state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
         if self.scope.tenant is None:  # these tell of all subscriptions in the index
             warnings = [*dict.fromkeys((*warnings, *service.population.cautions(name)))]

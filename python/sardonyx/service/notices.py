@@ -70,6 +70,7 @@ class Notices:
         others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
         text = (
             f"The subscription {name} is suspended{others}: {first.reason}. Once the cause is gone, register it again."
+            " Until then it misses documents; with a delay, possibly also some that were waiting."
         )
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
         told = {each.endpoint: each.subscription_id for each in reversed(group)}

@@ -389,7 +389,7 @@ class Service(Account):
         def suspend(transaction: Any, due: dict[str, str]) -> None:
             suspension.suspend(transaction, due, self.clock.now(), version)
 
-        quota = StorageQuota(self.tenants, self._copies_bytes, suspend) if self.tenants else None
+        quota = StorageQuota(self.tenants, self._copies_bytes, suspend, is_backlog=True) if self.tenants else None
         match(
             self.store,
             self.tenants.confined(recipients.select),

@@ -194,7 +194,9 @@ def test_a_tenant_over_its_quota_is_told_and_nobody_else_loses_anything(site, de
 
     assert [other.told("copy"), operator.told("copy"), acme.told("filter")] == [names, names, names]
     letters = acme.get("/v1/dead-letters")[::-1]
-    assert [(each["document_id"], each["kind"]) for each in letters] == [(name, "quota") for name in names[2:5]]
+    # The backlog of a delayed subscription came before its suspension.
+    refused = names[2:5] if delay is None else names[2:]
+    assert [(each["document_id"], each["kind"]) for each in letters] == [(name, "quota") for name in refused]
     assert "quotas.notification_bytes_per_day" in acme.suspended()["copy"]
     *told, notice = acme.get("/v1/notifications?subscription_id=copy")
     assert ([each["document_id"] for each in told], notice["stream"]) == (names[:2], "notices")

@@ -23,6 +23,8 @@ __all__ = ["StorageQuota", "no_room", "row_bytes"]
 _QUOTA = "notification_bytes_per_day"
 _ROW_BYTES = 200
 _LETTER_BYTES = 1024
+_BACKLOG_ROWS = 10_000
+"""So many more of a tenant's notifications are stored or become dead letters in a round that has suspended them."""
 
 _COPIES_BYTES = 2**20
 """In the data folder, a tenant's equal results of one document are stored once if their copies would take more."""
@@ -43,11 +45,19 @@ class StorageQuota:
     """The `Allowance` of one publish transaction, or of one round of delayed matching. For one thread.
 
     `suspend` gets the open transaction, and the subscriptions that keep exceeding the quota, each with the reason.
+    With `is_backlog` the documents came before any such suspension, so it does not end their notifications at once.
     """
 
     def __init__(
-        self, tenants: Tenants, copies_bytes: int | None, suspend: Callable[[Any, dict[str, str]], None]
+        self,
+        tenants: Tenants,
+        copies_bytes: int | None,
+        suspend: Callable[[Any, dict[str, str]], None],
+        *,
+        is_backlog: bool = False,
     ) -> None:
+        self._grace = _BACKLOG_ROWS if is_backlog else 0
+        self._after_suspension: Counter[str] = Counter()
         self._tenants, self._copies_bytes, self._suspend = tenants, copies_bytes, suspend
         settings = tenants.settings
         is_default = settings.store is None and settings.result_copies_bytes is None
@@ -59,7 +69,7 @@ class StorageQuota:
     def admit(self, connection: Any, stream: str | None, rows: list[Row]) -> tuple[list[Row], list[DeadLetter]]:
         """Those of a document's notifications that are to be written, and dead letters for the others."""
         if self.suspended:
-            rows = [row for row in rows if row[2] not in self.suspended]
+            rows = [row for row in rows if row[2] not in self.suspended or self._has_grace(row[2])]
         by_prefix: dict[str, list[int]] = {}
         is_notice = bool(stream) and stream == prefix_in(stream) + NOTICES
         for at, row in enumerate(rows):
@@ -81,6 +91,10 @@ class StorageQuota:
         shared = share_results(connection, [rows[at] for at in free], self._copies_bytes)
         admitted.update(zip(free, shared, strict=True))
         return [admitted[at] for at in sorted(admitted)], letters
+
+    def _has_grace(self, subscription_id: str) -> bool:
+        self._after_suspension[prefix := prefix_in(subscription_id)] += 1
+        return self._after_suspension[prefix] <= self._grace
 
     def _is_small(self, rows: Collection[Row]) -> bool:
         return not copies_of(rows, self._own_copies_bytes)
@@ -146,7 +160,7 @@ class StorageQuota:
     def _strike(self, connection: Any, owner: Owner, letters: Sequence[DeadLetter]) -> None:
         assert owner.quotas is not None
         limit, due = owner.quotas.notification_bytes_per_day, dict[str, str]()
-        for letter in letters:
+        for letter in (each for each in letters if each.subscription_id not in self.suspended):
             due |= self._tenants.strikes.add([str(letter.subscription_id)], letter.document_id, _QUOTA, limit)
         if due:
             self.suspended.update(due)
