@@ -110,22 +110,39 @@ def test_selected_blocks_agree_with_libxml2():
             assert told(query, severities) == [int(event[1:]) for event in blocks], query
 
 
-def test_over_its_budget_a_tenant_is_undecided_and_can_retry_while_others_are_answered(opened):
+def test_a_national_alert_is_within_the_budget_of_a_tenant_with_thousands_of_queries(opened):
     async def run():
         async with opened(streams=STREAMS) as service:
-            poor = await management.put(service, Tenant("poor", ("cap",), quotas={"cost_limit": 20_000}))
+            tenant = await management.put(service, Tenant("acme", ("cap",)))
+            query = "//cap:info[cap:severity = 'Severe' or contains(cap:event, 'street {}')]"
+            for place in (0, 1):
+                rows = [Subscription(f"{place}-{n}", query.format(f"{place}-{n}"), stream="cap") for n in range(2500)]
+                assert not tenant.register_many(rows, Delivery(area=district(place))).refused
+            published = await service.publish(Document("1", alert(["Severe"] + ["Minor"] * 199), "cap"))
+            assert not published.undecided
+            assert set(published.subscriptions) == {f"@acme:0-{n}" for n in range(2500)}
+
+    asyncio.run(run())
+
+
+def test_over_its_budget_a_tenant_is_undecided_and_can_retry_while_others_are_answered(opened, caplog):
+    async def run():
+        async with opened(streams=STREAMS) as service:
+            poor = await management.put(service, Tenant("poor", ("cap",), quotas={"cost_limit": 300_000}))
             other = await management.put(service, Tenant("other", ("cap",)))
             for account in (poor, other):
                 for n in range(100):
-                    query = f"//cap:info[cap:severity = 'Severe' or cap:event = 'e{n}']"
+                    # Matching ends at the first block, but finding all nodes takes quadratic time.
+                    query = f"//cap:info[cap:severity = 'Severe' or count(following::*[. = 'e{n}']) = 7]"
                     account.register(Subscription(str(n), query, stream="cap"), Delivery(area=district(n % 2)))
-            published = await service.publish(Document("1", alert(["Severe"] + ["Minor"] * 39), "cap"))
+            published = await service.publish(Document("1", alert(["Severe"] + ["Minor"] * 59), "cap"))
             even = {str(n) for n in range(0, 100, 2)}
             assert {each.subscription_id for each in other.notifications(limit=1000)} == even
             assert not other.dead_letters()
             letters = poor.dead_letters(limit=1000)
-            assert 0 < len(letters) == len(published.undecided) < 100
+            assert 0 < len(letters) == len(published.undecided)
             assert {(each.kind, "touch its area" in each.message) for each in letters} == {("cost_limit", True)}
+            assert f"'1' in 'cap': undecided subscriptions: {len(letters)}," in caplog.text
             notified = {each.subscription_id for each in poor.notifications(limit=1000)}
             assert notified == even - {each.subscription_id for each in letters}
             for letter in letters:
@@ -173,7 +190,7 @@ def test_the_log_names_an_alert_that_counts_as_everywhere(opened, caplog, area, 
     ]
 
 
-def test_a_join_with_an_area_is_warned_that_any_block_counts(opened):
+def test_joins_and_transformations_with_an_area_are_warned_of_the_other_blocks(opened):
     async def run():
         async with opened(streams=STREAMS) as service:
             query = "/cap:alert->a[cap:sender->x] FOLLOWED BY{x = y, 1 h} /cap:alert->b[cap:sender->y]"
@@ -181,6 +198,9 @@ def test_a_join_with_an_area_is_warned_that_any_block_counts(opened):
             assert not service.register(join).warnings
             (warning,) = service.register(join, Delivery(area=district(1))).warnings
             assert "any part of the last document" in warning
+            made = Subscription("made", "<w>{//cap:event}</w>", "xquery", stream="cap")
+            (warning,) = service.register(made, Delivery(area=district(1))).warnings
+            assert "also of parts about other areas" in warning
 
     asyncio.run(run())
 

@@ -50,6 +50,11 @@ OMITTED = pa.field("omitted", pa.uint8())
 _COLUMNS = (*FIELDS, *OPTIONS.names)
 _STAGED = pa.schema([*tabular.SCHEMA, *OPTIONS, OMITTED, ("batch", pa.int64()), ("row", pa.int64())])
 """A valid row that waits to be written, with its place in the input."""
+_AREA_WARNINGS = {
+    "xquery": "the result of the transformation {!r} is made of the whole document, also of parts about other areas",
+    "xscl": "the join {!r} is notified if any part of the last document touches its area, also a part that its "
+    "patterns do not match",
+}
 _CHECKED_STREAMS = 100
 """Streams of one registration that may get a warning; each check can cost a query."""
 
@@ -125,7 +130,8 @@ class Registration:
         self._cleared: Counter[str] = Counter()
         self._first_cleared: dict[str, str] = {}
         self._streams: dict[tuple[str | None, bool], str] = {}
-        self._join_with_area: str | None = None
+        self._with_area: dict[str, str] = {}
+        """By a language of `_AREA_WARNINGS`, the first subscription that has an area."""
         """The first subscription of each stream, with and without an area."""
 
     def run(
@@ -163,11 +169,7 @@ class Registration:
         for key, first in self._streams.items():
             if self._policy.stream_warning and (warning := self._policy.stream_warning(*key)):
                 self._warnings.append(warning if total == 1 else f"{warning} (the first such row: {first!r})")
-        if self._join_with_area is not None:
-            self._warnings.append(
-                f"the join {self._join_with_area!r} is notified if any part of the last document touches its area, "
-                "also a part that its patterns do not match"
-            )
+        self._warnings += (_AREA_WARNINGS[language].format(name) for language, name in self._with_area.items())
         refused = (*self._refused, *replaced(self._batches))
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
@@ -335,9 +337,10 @@ class Registration:
 
     def _note_streams(self, table: pa.Table) -> None:
         has_area = pc.or_(pc.is_valid(table["area"]), self._options["area"] is not None)
-        if self._policy.has_parts and self._join_with_area is None:
-            joins = table["subscription_id"].filter(pc.and_(has_area, pc.equal(table["language"], "xscl")))
-            self._join_with_area = self._policy.scope.shown(joins[0].as_py()) if len(joins) else None
+        for language in _AREA_WARNINGS if self._policy.has_parts else ():
+            names = table["subscription_id"].filter(pc.and_(has_area, pc.equal(table["language"], language)))
+            if len(names):
+                self._with_area.setdefault(language, self._policy.scope.shown(names[0].as_py()))
         for is_limited in (False, True):
             rows = table.select(["stream", "subscription_id"]).filter(pc.equal(has_area, is_limited))
             streams = rows["stream"].unique()[: _CHECKED_STREAMS - len(self._streams)]

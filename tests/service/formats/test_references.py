@@ -46,6 +46,17 @@ def test_a_transformation_follows_without_a_result_only_on_request(driver: Drive
     assert ("such as 'made'; set `follow_without_result`" in caplog.text) != is_allowed
 
 
+@pytest.mark.parametrize("delayed", [False, True])
+def test_a_transformation_that_skipped_an_update_gets_the_cancellation(driver, delayed):
+    query = "for $a in /cap:alert[.//cap:severity = 'Severe' or cap:msgType = 'Cancel'] return $a/cap:msgType"
+    driver.subscribe("made", query, HERE, delayed=delayed, language="xquery")
+    driver.subscribe("elsewhere", query, '{"type": "Point", "coordinates": [-70, -30]}', language="xquery")
+    for payload in CHAIN:
+        driver.post(payload)
+    assert (driver.received("made"), driver.received("elsewhere")) == (["a", "c"], [])
+    assert [driver.service.explain("made", number).matched for number in (1, 2, 3)] == [True, False, True]
+
+
 def test_the_log_names_a_message_with_more_references_than_are_followed(driver, caplog):
     driver.post(alert("many", kind="Update", references=" ".join(refer(str(n)) for n in range(1001))))
     assert "'many' in 'cap': only the last 1,000 of its 1,001 references are followed" in caplog.text

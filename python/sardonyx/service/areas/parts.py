@@ -19,6 +19,11 @@ __all__ = ["Find", "PartSelector", "Selections"]
 Find = Callable[[str], Subscription | None]
 """Gives the subscription of a stored id."""
 
+_COST_PER_PART, _MOST_PARTS = 100, 250
+"""What each filter may spend on a part, besides its owner's `cost_limit`, and on how many parts.
+
+The index matches thousands of filters for little more than one, but each has to be evaluated to find its nodes.
+"""
 _COPIES_CHARACTERS = 64 * 2**20
 """All copies of a document that transformations are tried on."""
 _COPIES_BUDGETS = 8
@@ -29,6 +34,8 @@ _COPIES_BUDGETS = 8
 class Selections:
     """What subscriptions select of one document."""
 
+    parts: int
+    """How many parts the document has."""
     groups: list[tuple[Collection[int] | None, Sequence[str]]] = field(default_factory=list)
     """Positions of parts in document order, or None for the whole document, with the subscriptions that select them."""
     undecided: list[DeadLetter] = field(default_factory=list)
@@ -54,9 +61,9 @@ class PartSelector:
     broker: Broker | None = None
     """A broker that has compiled some of the filters already, under their stored ids."""
 
-    def __call__(self, document: Document, profile: Profile, names: Iterable[str]) -> Selections:
-        """The selections of subscriptions that match a document. Raises `DocumentError`."""
-        found = Selections()
+    def __call__(self, document: Document, profile: Profile, names: Iterable[str], parts: int) -> Selections:
+        """The selections of subscriptions that match a document with so many parts. Raises `DocumentError`."""
+        found = Selections(parts)
         rest = list(names) if self.broker is None else self._filters(self.broker, document, profile, names, found)
         known = {name: replace(each, subscription_id=name, stream=None) for name in rest if (each := self.find(name))}
         filters = [name for name, each in known.items() if each.language in FILTER_LANGUAGES]
@@ -74,7 +81,10 @@ class PartSelector:
     ) -> list[str]:
         """Add the filters of a broker, from one parse; returns the other ids."""
         payload, _, _, arrival = single(document)
-        budgets = [(own, self.budget(own[0], len(payload)).limits.cost_limit) for own in _by_owner(names)]
+        each = _COST_PER_PART * min(found.parts, _MOST_PARTS)
+        budgets = [
+            (own, self.budget(own[0], len(payload)).limits.cost_limit + each * len(own)) for own in _by_owner(names)
+        ]
         (path,), others = profile.document.part, list[str]()
         for kind, parts, ids in _core.selected_parts(broker.index, payload, path, profile.prefixes(), budgets, arrival):
             if kind == "unknown":

@@ -157,8 +157,8 @@ def select(
         told = set.intersection(*touching)
         if partly := sorted(set.union(*touching).intersection(limited) - told):
             selector = find if isinstance(find, PartSelector) else PartSelector(find)
-            selections = selector(document, profile, partly)
             by_position = {at: who for part, who in zip(parts, touching, strict=True) for at in part.positions}
+            selections = selector(document, profile, partly, len(by_position))
             # An area outside of all parts is about the whole document.
             outside = [who for part, who in zip(parts, touching, strict=True) if not part.positions]
             for positions, names in selections.groups:
@@ -192,7 +192,7 @@ def relevant_parts(
     if area is not None:
         spans = _by_position(part for part in parts if part.shape is None or part.shape.intersects(area)) or spans
     if len(spans) > 1:
-        for positions, names in selector(document, profile, [name]).groups:
+        for positions, names in selector(document, profile, [name], len(_by_position(parts))).groups:
             if names and positions is not None:
                 spans = {at: spans[at] for at in positions if at in spans} or spans
     return sorted(spans.values())

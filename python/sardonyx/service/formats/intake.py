@@ -126,8 +126,15 @@ class Intake:
         return None
 
     def count(self, published: Iterable[Published]) -> None:
-        """Count new unrecognised documents; the 1st, 2nd, 4th, 8th and so on of each stream is logged."""
+        """Count new unrecognised documents, and those with undecided subscriptions; log the 1st, 2nd, 4th and so on."""
         for each in published:
+            if undecided := [letter for letter in each.undecided if letter.subscription_id is not None]:
+                first = undecided[0]
+                remark = (
+                    f"undecided subscriptions: {len(undecided):,}, such as {first.subscription_id!r}: {first.message}"
+                )
+                document = Document(each.document_id, None, each.stream)
+                self._population.streams.warn(document, "undecided", remark, "see the dead letters")
             if each.warning is not None and not each.is_duplicate:
                 total = self.unrecognised.get(each.stream, (0,))[0] + 1
                 self.unrecognised = {**self.unrecognised, each.stream: Unrecognised(total, each)}

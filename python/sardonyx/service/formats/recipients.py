@@ -6,6 +6,7 @@ from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
+from itertools import chain
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
@@ -76,10 +77,13 @@ class Recipients:
         if references.are_followed(document.stream):
             document = incoming(document, references.streams.profile(document.stream))
             stated, referenced = references.stated_ids(document)
-            for number, earlier in references.of(document) if referenced else ():
-                unwritten = self._unwritten.get((earlier.stream, earlier.document_id), ())
-                others = {*references.lookup.recipients(number), *unwritten}.difference(ids)
-                ids = [*ids, *self._followers(others, document, set(matched))]
+            parents = references.of(document) if referenced else []
+            for earlier in parents:
+                ids = [*ids, *self._followers(self._notified(earlier).difference(ids), document, set(matched))]
+            if parents and (elsewhere := set(matched).difference(ids)):
+                # A transformation may have had no result for an update in between.
+                former = set[str]().union(*map(self._notified, references.ancestors(parents)))
+                ids = [*ids, *self._followers(filter(self._is_transformation, elsewhere & former), document, elsewhere)]
             if ids:
                 self._unwritten[document.stream, document.document_id] = ids
                 self._selected[document.stream, document.document_id] = stated
@@ -87,6 +91,13 @@ class Recipients:
         if letters := [each for each in letters if each.subscription_id not in notified]:
             self.undecided[document.stream, document.document_id] = letters
         return ids
+
+    def _notified(self, found: Found) -> set[str]:
+        unwritten = self._unwritten.get((found.document.stream, found.document.document_id), ())
+        return {*self._references.lookup.recipients(found.number), *unwritten}
+
+    def _is_transformation(self, name: str) -> bool:
+        return (subscription := self._find(name)) is not None and subscription.language == "xquery"
 
     def _in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
         """A delayed subscription that was changed or removed since the document came counts as it was then."""
@@ -224,7 +235,9 @@ class DraftRecipient:
     def followed(self, document: Document, number: int) -> Found | None:
         """A referenced document that it receives, if there is one."""
         name, recipients = self._draft.subscription_id, self._references.lookup.recipients
-        for each in self._referenced(Found(number, document)):
+        parents = self._referenced(Found(number, document))
+        # A transformation may have had no result for an update in between.
+        for each in chain(parents, self._references.ancestors(parents) if self._draft.language == "xquery" else ()):
             if name in recipients(each.number) if self._by_log else self._would_receive(each):
                 return each
         return None

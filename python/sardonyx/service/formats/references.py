@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, lru_cache, partial
 from typing import NamedTuple
@@ -27,6 +27,8 @@ UNSTORED = 2**62
 """The number of a document that is not stored: it comes after all others."""
 _REFERENCES = 1000
 """References of one document that are followed, the last ones; also ancestors that are searched for an area."""
+_ANCESTORS = 100
+"""Earlier messages that are searched for transformations that have skipped an update."""
 
 
 class Streams(NamedTuple):
@@ -84,6 +86,16 @@ class References:
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""
         return list({each.number: each for found in self._resolve(document, number) for each in found}.values())
+
+    def ancestors(self, parents: Sequence[Found]) -> Iterator[Found]:
+        """The documents that some documents refer to, directly or not, nearest first."""
+        pending, seen = deque(parents), {each.number for each in parents}
+        while pending and len(seen) <= _ANCESTORS:
+            number, document = pending.popleft()
+            for each in (each for each in self.of(document, number) if each.number not in seen):
+                seen.add(each.number)
+                pending.append(each)
+                yield each
 
     def late(self, document: Document, number: int) -> list[Found]:
         """The documents that it updates or cancels, and that arrived after it."""
