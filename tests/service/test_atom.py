@@ -6,19 +6,19 @@ from xml.etree.ElementTree import fromstring
 
 from fastapi.testclient import TestClient
 
-from sardonyx.service import Service, create_app
+from sardonyx.service import create_app
 from tests.service.conftest import make
 
 
-def test_the_self_link_opens_the_feed_and_shows_no_other_key(client: TestClient, service: Service) -> None:
+def test_a_feed_has_only_a_self_link_that_opens_it_and_shows_no_key(client: TestClient) -> None:
     client.put("/v1/subscriptions/a b", json={"query": "/a"})
+    feed = client.get("/v1/feed.atom", params={"subscription_id": "a b"})
+    assert client.get(fromstring(feed.content).find("{*}link[@rel='self']").get("href")).status_code == 200
     url = client.post("/v1/feeds", json={"subscription_id": "a b"}).json()["url"]
-    reader_key = service.keys.make("reader", ["read"])
     del client.headers["Authorization"]
-    own = fromstring(client.get(url).content).find("{*}link[@rel='self']").get("href")
-    assert client.get(own).status_code == 200
-    feed = client.get("/v1/feed.atom", params={"subscription_id": "a b", "key": reader_key})
-    assert (feed.status_code, reader_key in feed.text) == (200, False)
+    feed = client.get(url)
+    assert (feed.status_code, "key=" in feed.text) == (200, False)
+    assert fromstring(feed.content).find("{*}link[@rel='self']") is None
 
 
 def test_entry_links_are_urls_and_a_full_feed_says_so(tmp_path) -> None:

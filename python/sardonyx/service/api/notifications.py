@@ -151,9 +151,7 @@ def router(service: Service) -> APIRouter:
         if {tag, "*"} & {each.strip().removeprefix("W/") for each in ",".join(if_none_match or ()).split(",")}:
             return Response(status_code=304, headers={"ETag": tag})
         base = str(request.base_url).rstrip("/")
-        # Only a feed's own key may stand in it: people pass feeds on.
-        own_key = key if request.state.key.subscription_id is not None else None
-        head = await run_in_threadpool(feed.head, account, subscription_id, found, base, own_key, key == own_key)
+        head = await run_in_threadpool(feed.head, account, subscription_id, found, base, has_link=key is None)
         after_first = found[0].number + 1 if found else 0
 
         async def read_part(last: int | None, limit: int, most_bytes: int) -> Page:

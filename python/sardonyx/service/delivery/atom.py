@@ -29,10 +29,13 @@ def atom(account: Account, subscription_id: str, notifications: Sequence[StoredN
 
 
 def head(
-    account: Account, subscription_id: str, notifications: Sequence[StoredNotification], base: str,
-    key: str | None = None, has_link: bool = True,
-) -> bytes:  # fmt: skip
-    """A feed up to its first entry. If it `has_link` to itself, that link has the feed's own `key`."""
+    account: Account,
+    subscription_id: str,
+    notifications: Sequence[StoredNotification],
+    base: str,
+    has_link: bool = True,
+) -> bytes:
+    """A feed up to its first entry. Its link to itself holds no key, so a feed whose URL needs a key has none."""
     name = quote(subscription_id, safe="")
     updated = notifications[0].notified_at if notifications else datetime(2000, 1, 1, tzinfo=UTC)
     feed = Element("feed", xmlns="http://www.w3.org/2005/Atom")
@@ -45,8 +48,7 @@ def head(
     if len(notifications) >= ENTRIES:
         _add(feed, subtitle=f"Only the newest {ENTRIES} notifications; a reader that polls rarely may miss older ones.")
     if has_link:
-        own = f"{base}/v1/feed.atom?subscription_id={name}" + (f"&key={quote(key, safe='')}" if key else "")
-        SubElement(feed, "link", rel="self", href=own)
+        SubElement(feed, "link", rel="self", href=f"{base}/v1/feed.atom?subscription_id={name}")
     _add(SubElement(feed, "author"), name="Sardonyx")
     for child in feed:
         child.tail = "\n"
