@@ -54,6 +54,8 @@ def test_examples(page: Path) -> None:
     names |= {"QuerySyntaxError": sardonyx.errors.QuerySyntaxError} if names else {}
     if page.name == "spark-api.md":
         names = vars(pytest.importorskip("sardonyx.spark.pipeline.settings"))
+    if page.name == "store-api.md":
+        names = {**vars(sardonyx), **vars(pytest.importorskip("sardonyx.store")), "timedelta": timedelta}
     if page.name == "workloads.md":
         write_inputs()
     if "3cc8c1a" in page.parts:

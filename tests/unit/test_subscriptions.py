@@ -130,17 +130,14 @@ def test_a_file_of_one_transformation(name: str, tmp_path: Path) -> None:
     assert letter.line == 2
 
 
-def test_transformations_compare_whole_names(tmp_path: Path) -> None:
+def test_ignore_namespaces_applies_to_every_language(tmp_path: Path) -> None:
     rows = [{"id": str(n), "query": "/a", "language": language} for n, language in enumerate(["xquery", "xpath", None])]
     path = write(tmp_path / "s.jsonl", "\n".join(json.dumps(row) for row in rows))
-    assert [row["ignore_namespaces"] for row in everything(path, Defaults(ignore_namespaces=True))[0]] == [
-        False,
-        True,
-        True,
-    ]
+    assert [row["ignore_namespaces"] for row in everything(path, Defaults(ignore_namespaces=True))[0]] == [True] * 3
+    broker = Broker()
     table = pa.table({**pa.Table.from_pylist(rows).to_pydict(), "ignore_namespaces": [True] * 3})
-    (letter,) = Broker().register_many(table).refused
-    assert (letter.subscription_id, letter.kind) == ("0", "invalid_field")
+    assert not broker.register_many(table).refused
+    assert broker.match("<a xmlns='urn:a'/>") == ["0", "1", "2"]
 
 
 def test_folders(tmp_path: Path) -> None:
@@ -226,7 +223,7 @@ def test_defaults_fill_in_what_is_not_said(tmp_path: Path) -> None:
     rows, _ = everything(path, Defaults(namespaces={"q": "urn:q"}, stream="s", ignore_namespaces=True))
     assert [row["namespaces"] for row in rows] == ['{"q": "urn:q"}', '{"p": "urn:p"}'] + ['{"q": "urn:q"}'] * 2
     assert [row["stream"] for row in rows] == ["s", "s", "news", "s"]
-    assert [row["ignore_namespaces"] for row in rows] == [True, True, True, False]
+    assert [row["ignore_namespaces"] for row in rows] == [True] * 4
 
 
 def test_yaml_shares_namespaces(tmp_path: Path) -> None:

@@ -47,7 +47,7 @@ def test_only_plans_with_a_result_are_looked_at(condition: str, matches: list[in
         ("xs:date($i/day) > xs:date('2024-01-01')", "<day>Monday</day>"),
         ("xs:duration($i/p) < xs:dayTimeDuration('P1D')", "<p>P2D</p>"),
         ("$i/tag = xs:date('2024-13-01')", ""),
-        ("matches($i/tag, $pattern)", ""),
+        ("matches($i/tag, concat($pattern, $i/p))", ""),
     ],
 )
 def test_a_document_on_which_a_condition_fails_is_looked_at(condition: str, item: str) -> None:

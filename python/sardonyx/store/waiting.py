@@ -246,7 +246,7 @@ class _Round:
         tenants = sum(each.subscription_id.startswith("@") for each in self._delayed) if self._allowance else 0
         if tenants and self._broker.index.stats().get("transformations"):
             return _FEW_DOCUMENTS
-        return max(_FEW_DOCUMENTS, min(_DOCUMENTS, _ROWS // max(tenants, 1)))
+        return min(_DOCUMENTS, max(_FEW_DOCUMENTS, _ROWS // max(tenants, 1)))
 
     def _stored_id(self, place: str) -> str:
         """A replaced subscription has its version appended, so that it is not taken for its successor."""
