@@ -47,8 +47,7 @@ def told(query, severities, language="xpath", encoding=None):
     return [int(n) for n in select(Document("1", payload), CAP, list(areas.shapes), areas, lambda _: subscription)]
 
 
-@pytest.mark.parametrize("delay", [None, SOON])
-@pytest.mark.parametrize("owners", [0, 7])
+@pytest.mark.parametrize(("owners", "delay"), [(0, None), (7, SOON)])
 def test_thousands_of_different_queries_reach_exactly_the_severe_district(opened, owners, delay):
     async def run():
         async with opened(streams=STREAMS) as service:

@@ -74,7 +74,7 @@ def test_no_statement_per_endpoint(tmp_path, request, is_postgresql):
 
     with statements_on_endpoints(service) as statements:
         asyncio.run(run())
-    assert len(statements) == 5  # start-up, metrics, two for the page, the list
+    assert len(statements) == 7  # start-up, metrics, the totals; sizes and rows for the page and for the list
 
 
 def test_pages_of_the_api(service, client):

@@ -15,6 +15,7 @@ from sardonyx.service.sources.fetching import FeedPool, origin
 from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.sources import set_followed
 
 __all__ = ["retire_others", "run"]
@@ -49,6 +50,8 @@ def retire_others(service: Service) -> None:
 
     try:
         ended = set_followed(service.store, is_followed, service.clock.now())
+    except DisplacedError:
+        return  # its successor's settings count
     except DATABASE_ERRORS as error:  # the service has to start on a full disk too
         _logger.error("the list of sources is outdated until the next start: %s", getattr(error, "orig", error))
         return
