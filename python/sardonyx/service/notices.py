@@ -29,6 +29,7 @@ class Notices:
 
     def __init__(self, store: Store, tenants: Tenants, clock: Clock, publish: Publish) -> None:
         self._store, self._tenants, self._clock, self._publish = store, tenants, clock, publish
+        self._reporting = asyncio.Lock()
         self.has_suspensions = True
         """Whether a suspension may be unreported; any thread may set it."""
 
@@ -49,9 +50,15 @@ class Notices:
         )
 
     async def report_suspensions(self) -> None:
-        """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint."""
-        if not self.has_suspensions:
-            return
+        """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint.
+
+        A call returns only when an earlier one has ended too.
+        """
+        async with self._reporting:
+            if self.has_suspensions:
+                await self._report_untold()
+
+    async def _report_untold(self) -> None:
         self.has_suspensions = False
         try:
             groups: dict[tuple[Owner, datetime, str], list[Suspension]] = {}
@@ -70,8 +77,9 @@ class Notices:
         others = f", with {len(group) - 1:,} more" if len(group) > 1 else ""
         text = (
             f"The subscription {name} is suspended{others}: {first.reason}. Once the cause is gone, register it again."
-            " Until then it misses documents; with a delay, possibly also some that were waiting."
         )
+        if any(each.delay_seconds is not None for each in group):
+            text += " Documents that still waited for its delay may not have been matched."
         _log.warning("tenant %s: %s", owner.tenant_id, _printable(text))
         told = {each.endpoint: each.subscription_id for each in reversed(group)}
         about = {"kind": "subscription-suspended", "subscription": name}

@@ -25,6 +25,7 @@ class Suspension(NamedTuple):
     since: datetime
     reason: str
     endpoint: str | None
+    delay_seconds: float | None
 
 
 def suspend(connection: sa.Connection, reasons: Mapping[str, str], now: datetime, up_to_version: int | None) -> None:
@@ -50,7 +51,7 @@ def suspended(database: Database) -> int:
 
 def untold(database: Database) -> list[Suspension]:
     """The suspensions that no notice has reported yet."""
-    columns = ("subscription_id", "suspended_at", "suspended_reason", "endpoint")
+    columns = ("subscription_id", "suspended_at", "suspended_reason", "endpoint", "delay_seconds")
     asked = sa.select(*(_subscription[name] for name in columns)).where(
         _IS_SUSPENDED, _subscription.silence_told_at.is_(None)
     )

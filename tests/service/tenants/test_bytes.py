@@ -200,6 +200,8 @@ def test_a_tenant_over_its_quota_is_told_and_nobody_else_loses_anything(site, de
     assert "quotas.notification_bytes_per_day" in acme.suspended()["copy"]
     *told, notice = acme.get("/v1/notifications?subscription_id=copy")
     assert ([each["document_id"] for each in told], notice["stream"]) == (names[:2], "notices")
+    text = acme.get(f"/v1/documents/{notice['document']}")
+    assert ("waited for its delay" in text) == bool(delay)
 
     assert "were not matched" in acme.subscribe("copy", **COPY)["warnings"][0]
     retry = f"/v1/dead-letters/{letters[0]['number']}"
