@@ -35,6 +35,7 @@ __all__ = [
     "notification_ids",
     "parse_timestamp",
     "release_memory",
+    "selected_parts",
 ]
 
 __version__: str
