@@ -79,12 +79,13 @@ def test_a_long_id_with_many_matches():
 def test_joins_report_invalid_ids_streams_and_timestamps(spark):
     documents = spark.sql(
         "SELECT *, '<a/>' AS payload FROM VALUES ('good', 's', 0), (string(X'FF'), 's', 0),"
-        " ('stream', string(X'FF'), 0), ('late', 's', 9223372036854775807), ('early', 's', -9000000000000)"
-        " AS t(id, stream, at)"
+        " ('stream', string(X'FF'), 0), ('late', 's', 90000000000000), ('early', 's', -9000000000000),"
+        " ('nanoseconds', 's', 9223372036854775807) AS t(id, stream, at)"
     )
     rows = join(documents, [Subscription("j", "//a->x", "xscl")], stream="stream", **COLUMNS).collect()
     assert {row.document_id: row.error and row.error.kind for row in rows} == {
-        "good": None, "\ufffd": "encoding", "stream": "encoding", "late": "timestamp", "early": "timestamp"
+        "good": None, "\ufffd": "encoding", "stream": "encoding", "late": "timestamp", "early": "timestamp",
+        "nanoseconds": "future_timestamp",
     }  # fmt: skip
 
 
