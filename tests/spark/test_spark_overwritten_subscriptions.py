@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -12,7 +13,7 @@ pytest.importorskip("pyspark")
 from click.testing import CliRunner
 from spark_support import drop, orders, pairs, wait_until
 
-from sardonyx import Broker, Limits
+from sardonyx import Broker, Document, Limits
 from sardonyx.cli import main
 from sardonyx.errors import SubscriptionFileError
 from sardonyx.spark import read_results
@@ -135,3 +136,28 @@ def test_a_restarted_pipeline_takes_up_empty_subscriptions_only_on_request(spark
         done = CliRunner().invoke(main, command + flags)
         assert done.exit_code == 0, done.output
     assert pairs(read_results(spark, tmp_path / "out")) == {("000.xml", "a"), ("001.xml", "a")}
+
+
+def test_a_typo_leaves_the_previous_query_in_force_and_a_join_its_state(tmp_path):
+    def save(window, more=""):
+        query = f"/a->a[@k->x] FOLLOWED BY{{x = y, {window}}} /b->b[@k->y]"
+        join = json.dumps({"subscription_id": "j", "language": "xscl", "query": query})
+        drop(tmp_path, "s.jsonl", f"{lines('f')}{join}\n{more}")
+        population, problem = followed.refresh()
+        assert problem is None
+        return population, Broker.load(population.generation.path)
+
+    drop(tmp_path, "s.jsonl", lines("f"))
+    followed = FollowedSubscriptions(tmp_path / "s.jsonl", tmp_path / "own", Limits())
+    _, before = save("1 h")
+    before.publish(Document("first", "<a k='1'/>"))
+    before.save_state(tmp_path / "state")
+    for more in ("", '{"subscription_id": "new", "query": "/a["}\n'):
+        population, broker = save("1 hour", more)
+        assert (sorted(broker), broker["j"]) == (["f", "j"], before["j"])
+        assert population.refused[0].subscription_id == "j"
+        assert "keep their previous query: 1, such as 'j'" in population.warnings[-1]
+    broker.restore_state(tmp_path / "state")
+    assert [each.documents for each in broker.publish(Document("second", "<b k='1'/>"))] == [("first", "second")]
+    drop(tmp_path, "s.jsonl", lines("f"))
+    assert in_force(followed) == ("f", "")

@@ -19,6 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError, SardonyxError, SettingsError, SubscriptionFileError
 from sardonyx.generations import Generation, current, is_published, publish_generation
 from sardonyx.model import DeadLetter
@@ -105,13 +106,29 @@ class FollowedSubscriptions:
         digest = source.digest(self._settings, self._defaults)
         if digest is not None and self._is_current(digest):
             return version, self._current()
-        built = source.build(self._settings, self._defaults)
+        built = self._build(source)
         if not source.is_store and (finished := self._finished(source, built)) is not built:
             built, digest = finished, None  # the digest is that of an earlier version
         generation = publish_generation(built.broker, self.directory, source_digest=digest)
         report = {"refused": [asdict(letter) for letter in built.refused], "warnings": built.warnings}
         self.directory.write_json(_report(generation), report)
         return built.version, Population(generation, built.refused, built.warnings)
+
+    def _build(self, source: Source) -> Built:
+        """As in a `Broker`, a subscription whose replacement is refused stays in force, and a join keeps its state."""
+        built = source.build(self._settings, self._defaults)
+        names = {name for letter in built.refused if (name := _lasting_id(letter)) and name not in built.broker}
+        if source.is_store or not names or not len(built.broker) or not is_published(self.directory):
+            return built
+        try:
+            previous = Broker.load(current(self.directory).path, self._settings)
+        except (IndexFormatError, OSError):  # the refusals are reported all the same
+            return built
+        built.broker.register_many([previous[name] for name in sorted(names) if name in previous], stored=True)
+        if kept := sorted(name for name in names if name in built.broker):
+            warning = f"refused subscriptions that keep their previous query: {len(kept):,}, such as {kept[0]!r}"
+            return built._replace(warnings=(*built.warnings, warning))
+        return built
 
     def _finished(self, source: Source, built: Built) -> Built:
         """What was built, or a later version; raises `_UnfinishedError` rather than drop subscriptions by accident."""
@@ -124,7 +141,7 @@ class FollowedSubscriptions:
         if removed and built.quiet_s < REMOVAL_SETTLED_S:
             time.sleep(REMOVAL_SETTLED_S - built.quiet_s)
             if source.poll() != built.version:
-                built, before = source.build(self._settings, self._defaults), removed
+                built, before = self._build(source), removed
                 removed = self._checked_removals(source, built, previous)
                 if 0 < removed < before:
                     raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and is still being filled")
@@ -154,6 +171,12 @@ class FollowedSubscriptions:
         except IndexFormatError:
             return False
         return _report(generation) in self.directory.names()
+
+
+def _lasting_id(letter: DeadLetter) -> str | None:
+    """The id of a refused subscription, unless that is its line number, which another query may have had before."""
+    name, line = letter.subscription_id, (letter.source or "").rpartition(":")[2]
+    return None if name is None or name.rpartition(":")[2] == line else name
 
 
 def _removed(previous: Generation, built: Built) -> int:
