@@ -188,11 +188,11 @@ def relevant_parts(
 
     A criterion that leaves none is dropped, as for a cancellation that only follows its alert.
     """
-    spans = _by_position(parts)
+    spans = every = _by_position(parts)
     if area is not None:
         spans = _by_position(part for part in parts if part.shape is None or part.shape.intersects(area)) or spans
     if len(spans) > 1:
-        for positions, names in selector(document, profile, [name], len(_by_position(parts))).groups:
+        for positions, names in selector(document, profile, [name], len(every)).groups:
             if names and positions is not None:
                 spans = {at: spans[at] for at in positions if at in spans} or spans
     return sorted(spans.values())

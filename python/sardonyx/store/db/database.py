@@ -179,12 +179,16 @@ def has_extras(connection: sa.Connection | sa.Engine) -> bool:
 def has_tenants(connection: sa.Connection) -> bool:
     """Whether the store has the columns of suspension and isolation. One of a release is usable without an upgrade."""
     known: bool | None = connection.get_execution_options().get("has_tenants")
-    return known or "suspended_at" in connection.exec_driver_sql("SELECT * FROM subscription LIMIT 0").keys()  # noqa: SIM118
+    return known or _has_column(connection, "subscription", "suspended_at")
 
 
 def has_former_areas(connection: sa.Connection) -> bool:
     """Whether former subscriptions keep their areas. A store of a release is usable without an upgrade."""
-    return "area" in connection.exec_driver_sql("SELECT * FROM former_subscription LIMIT 0").keys()  # noqa: SIM118
+    return _has_column(connection, "former_subscription", "area")
+
+
+def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
+    return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
 
 
 def is_in_force(connection: sa.Connection) -> sa.ColumnElement[bool]:
