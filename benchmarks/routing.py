@@ -18,8 +18,9 @@ from benchmarks.data import alerts, nitf_documents, random_paths
 from benchmarks.measure import Figure, in_turns_ms, median_ratio
 from benchmarks.population import bare_parse
 from sardonyx import Broker, BrokerSettings, Document
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing import Interests, Partitions, Router, Sites
-from sardonyx.routing.records import Arrival, Received, Record, arrivals
+from sardonyx.routing.records import Arrival, arrivals
 
 __all__ = ["run"]
 

@@ -18,7 +18,8 @@ from tests.support.servers import kafka
 from benchmarks.measure import Figure
 from benchmarks.sites import cpu_s
 from sardonyx import Broker, Document, Subscription
-from sardonyx.routing.kafka import clients, shard_status
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import shard_status
 from sardonyx.routing.kafka.plans import Plans
 from sardonyx.routing.kafka.shard_index import ShardIndex
 

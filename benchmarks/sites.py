@@ -16,7 +16,7 @@ from tests.support.servers import kafka
 import sardonyx
 from benchmarks.measure import Figure, peak_bytes, process_tree, spark_peaks
 from sardonyx import Broker, Document
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 
 __all__ = ["cpu_s", "run"]
 

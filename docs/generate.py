@@ -159,7 +159,7 @@ returns this reference as OpenAPI.
 def http_api_page() -> str:
     """docs/reference/http-api.md."""
     from sardonyx.service import Service, ServiceSettings, create_app
-    from sardonyx.service.access.keys import needed
+    from sardonyx.service.tenants.keys import needed
 
     with tempfile.TemporaryDirectory() as folder:
         service = Service(ServiceSettings(data=Path(folder)))

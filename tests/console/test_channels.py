@@ -10,7 +10,7 @@ import yaml
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.select import Select
 
-from sardonyx.service.channels.channel import Channel
+from sardonyx.service.connectors.apprise.channel import Channel
 from sardonyx.service.settings import ChannelSettings
 from tests.console.server import CAP
 from tests.service.channels.conftest import mailbox  # noqa: F401

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.connectors.feed.fetching import FeedPool
+from sardonyx.service.connectors.feed.source import FeedReader
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources.feeds import FeedReader
-from sardonyx.service.sources.fetching import FeedPool
 from sardonyx.service.sources.memory import Memory
 from tests.releases.writers.feeds import STREAMS, pages
 from tests.support.feeds import serving, stored

@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from sardonyx import Broker, Document
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing import Network
 from sardonyx.routing.parts import Part
-from sardonyx.routing.records import Arrival, Received, Record, arrivals, notification, refusal
+from sardonyx.routing.records import Arrival, arrivals, notification, refusal
 
 
 @dataclass

@@ -16,9 +16,10 @@ from typing import Any
 import yaml
 
 from sardonyx import Document, Subscription
+from sardonyx.kafka import clients
 from sardonyx.routing import Router
 from sardonyx.routing.entries import SILENT_KEY
-from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.registrations import register
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker

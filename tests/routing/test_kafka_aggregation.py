@@ -6,7 +6,8 @@ import json
 import logging
 
 from sardonyx import Document
-from sardonyx.routing.kafka import SiteSettings, catalog, clients, status
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import SiteSettings, catalog, status
 from sardonyx.routing.kafka.hosts import unsubscribe
 from sardonyx.routing.kafka.tables import SealedTable
 from tests.routing.kafka_sites import Sites, until

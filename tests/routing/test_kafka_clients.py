@@ -16,16 +16,17 @@ from unittest.mock import Mock
 import pytest
 
 from sardonyx import Broker
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaError, TopicPartition
 from sardonyx.routing import Router, Sites
-from sardonyx.routing.kafka import SiteSettings, clients, links, status
-from sardonyx.routing.kafka.clients import KafkaError, TopicPartition
+from sardonyx.routing.kafka import SiteSettings, links, status
 from sardonyx.routing.kafka.control import Control
 from sardonyx.routing.kafka.following import Follower
 from sardonyx.routing.kafka.outbox import route
-from sardonyx.service.kafka.cluster import Cluster
-from sardonyx.service.kafka.connection import Connection
-from sardonyx.service.kafka.reader import Reader
-from sardonyx.service.sources.records import read_records
+from sardonyx.service.connectors.kafka.cluster import Cluster
+from sardonyx.service.connectors.kafka.connection import Connection
+from sardonyx.service.connectors.kafka.reader import Reader
+from sardonyx.service.connectors.kafka.records import read_records
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers.kafka import Line

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.topics import create_topics
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.test_kafka_crashes import stop

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 DEADLY = """
 import os, signal, sys
 from sardonyx.cli import main
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 
 WHERE, WHEN = {where!r}, {when!r}
 made = clients.producer

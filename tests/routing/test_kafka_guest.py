@@ -13,7 +13,8 @@ from confluent_kafka.admin import AclBinding
 from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import SiteSettings, clients, status
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import SiteSettings, status
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.kafka.topics import create_topics, require_topics
 from sardonyx.routing.kafka.worker import Worker

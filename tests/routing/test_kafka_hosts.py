@@ -12,8 +12,9 @@ from click.testing import CliRunner
 from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
+from sardonyx.kafka import clients
 from sardonyx.routing.hosts import Host
-from sardonyx.routing.kafka import clients, hosts, status
+from sardonyx.routing.kafka import hosts, status
 from tests.routing.kafka_sites import Sites, until
 from tests.support.kafka_acls import USUAL
 from tests.support.servers import kafka

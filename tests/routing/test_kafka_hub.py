@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import clients, status
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import status
 from sardonyx.routing.kafka.announcements import Announcement
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.outbox import Outbox

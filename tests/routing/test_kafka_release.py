@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 
 from sardonyx import Broker
-from sardonyx.routing.kafka import clients, hosts, shard_status, status
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import hosts, shard_status, status
 from sardonyx.routing.kafka.shard_worker import ShardWorker
 from tests.releases.writers import kafka as scenario
 from tests.releases.writers import shards

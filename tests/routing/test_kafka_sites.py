@@ -17,8 +17,9 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry
 
 from sardonyx import Broker, Document, Subscription
 from sardonyx.cli import main
+from sardonyx.kafka import clients
 from sardonyx.routing import entries
-from sardonyx.routing.kafka import announcements, clients, hosts, links, status
+from sardonyx.routing.kafka import announcements, hosts, links, status
 from sardonyx.routing.kafka.metrics import serve
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.kafka.topics import create_topics

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.timeout(1300)]
 DEADLY = """
 import os, signal, sys
 from sardonyx.cli import main
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 from sardonyx.spark import routing
 
 made = clients.producer

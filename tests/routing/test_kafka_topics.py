@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Document
-from sardonyx.routing.kafka import catalog, clients, sizes, status, worker
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import catalog, sizes, status, worker
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 

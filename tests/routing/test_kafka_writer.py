@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 from sardonyx.spark.kafka import KafkaWriter, checkpoint_id
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers import kafka

@@ -2,8 +2,8 @@
 
 import pytest
 
-from sardonyx.routing.kafka.clients import TopicPartition
-from sardonyx.service.kafka.reader import Reader
+from sardonyx.kafka.clients import TopicPartition
+from sardonyx.service.connectors.kafka.reader import Reader
 
 NO_ID, NONE = "A" * 22, -1001
 

@@ -8,13 +8,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from sardonyx.routing.records import Record
-from sardonyx.service.channels.settings import ChannelSettings
-from sardonyx.service.channels.topics import TopicChannel
-from sardonyx.service.delivery.topics import TopicWriters
-from sardonyx.service.kafka import pool
-from sardonyx.service.kafka.cluster import Cluster
-from sardonyx.service.kafka.writer import Writer
+from sardonyx.kafka.records import Record
+from sardonyx.service.connectors.apprise.settings import ChannelSettings
+from sardonyx.service.connectors.kafka import pool
+from sardonyx.service.connectors.kafka.channel import TopicChannel
+from sardonyx.service.connectors.kafka.cluster import Cluster
+from sardonyx.service.connectors.kafka.transport import TopicWriters
+from sardonyx.service.connectors.kafka.writer import Writer
 
 
 def test_a_stalled_topic_holds_one_writer_and_keeps_its_order(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,11 +13,11 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription, routing
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 from sardonyx.routing.kafka.outbox import route
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.records import SERVICE
-from sardonyx.service.kafka import connection, reader
+from sardonyx.service.connectors.kafka import connection, reader
 from sardonyx.service.site import exporting, registering
 from sardonyx.store.outbox import Outbox
 from tests.routing.kafka_sites import Sites, until

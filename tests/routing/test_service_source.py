@@ -18,14 +18,14 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.kafka import clients
+from sardonyx.kafka.records import Received
 from sardonyx.profiles import Profile
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.records import Received
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.formats.identity import fingerprint
-from sardonyx.service.kafka import connection, reader
-from sardonyx.service.sources.publishing import publish
-from sardonyx.service.sources.records import read_records
+from sardonyx.service.connectors.kafka import connection, reader
+from sardonyx.service.connectors.kafka.records import read_records
+from sardonyx.service.intake.deduplication import publish
+from sardonyx.service.publishing.identity import fingerprint
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import client_of, make
 from tests.support.kafka_admin import Administrator, Bystander, until

@@ -7,7 +7,8 @@ from contextlib import closing
 import pytest
 
 from sardonyx import Subscription
-from sardonyx.routing.kafka import clients, shard_index
+from sardonyx.kafka import clients
+from sardonyx.routing.kafka import shard_index
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.kafka.shard_index import ShardIndex
 from sardonyx.routing.kafka.topics import require_topics

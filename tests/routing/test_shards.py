@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from sardonyx import Broker, Document, Subscription
+from sardonyx.kafka.records import Received
 from sardonyx.routing import Arrival, Network, Partitions, Record, Router, Sites, parts, planner
 from sardonyx.routing.planner import Planner
-from sardonyx.routing.records import Received
 from sardonyx.routing.sharded_router import ShardedRouter
 from sardonyx.routing.shards import Handover, Tickets, match_handed
 from sardonyx.subscriptions.tabular import table_of

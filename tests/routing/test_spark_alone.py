@@ -15,8 +15,9 @@ import pytest
 
 from sardonyx import Broker
 from sardonyx.errors import SettingsError
+from sardonyx.kafka import clients
 from sardonyx.routing import Record
-from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.catalog import Catalog
 from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.status import has_workers, status

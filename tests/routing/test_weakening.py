@@ -12,10 +12,11 @@ import pytest
 from lxml import etree
 
 from sardonyx import Broker, BrokerSettings, Document, Subscription
+from sardonyx.kafka.records import Received
 from sardonyx.routing import Interests, Network, Router, Sites
 from sardonyx.routing.interests import conditions, filters_of
 from sardonyx.routing.kafka.announcements import Announcement, Announcements, OwnInterests
-from sardonyx.routing.records import Received, arrivals
+from sardonyx.routing.records import arrivals
 from sardonyx.subscriptions import tabular
 from tests.property.profiles import SEED
 from tests.support import modern

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 
 
 def test_no_answer_is_an_error_of_kafka(monkeypatch: pytest.MonkeyPatch, refusing_address: str) -> None:

@@ -11,8 +11,8 @@ from lxml import etree
 
 from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
+from sardonyx.service.accounts import tenants as management
 from sardonyx.service.areas.selection import Areas, select
-from sardonyx.service.tenants import management
 from sardonyx.store import Delivery, Store
 from sardonyx.store.scope import Tenant
 

@@ -22,13 +22,13 @@ from fastapi.testclient import TestClient
 from sardonyx import Document, Subscription
 from sardonyx.errors import InvalidFieldError, SettingsError
 from sardonyx.service import ServiceSettings
-from sardonyx.service.access.keys import Keys
+from sardonyx.service.accounts import endpoints
 from sardonyx.service.api import notifications
 from sardonyx.service.clock import Clock
-from sardonyx.service.delivery import endpoints
 from sardonyx.service.operations import server as running
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.service.problems import problem_of
+from sardonyx.service.tenants.keys import Keys
 from sardonyx.store import Delivery, Store, match_waiting, tables
 from sardonyx.store.maintenance import retention
 from tests.service.clock import SimulatedClock

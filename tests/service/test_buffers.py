@@ -8,7 +8,7 @@ import pytest
 from aiohttp import web
 
 from sardonyx import Document, Subscription
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon

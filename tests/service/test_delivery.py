@@ -14,7 +14,7 @@ from standardwebhooks import Webhook
 from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.service import Service
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import Open, listening, soon
@@ -56,7 +56,7 @@ async def hangs_up(request: web.Request, _message: dict[str, Any]) -> web.Stream
 )
 def test_a_day_of_trouble(opened: Open, behave: Behave, monkeypatch: pytest.MonkeyPatch) -> None:
     """Afterwards everything arrives once and in order; another endpoint has had it all along."""
-    monkeypatch.setattr("sardonyx.service.delivery.webhooks._ANSWER_SECONDS", 1.0)
+    monkeypatch.setattr("sardonyx.service.connectors.webhook.transport._ANSWER_SECONDS", 1.0)
 
     async def run() -> None:
         clock = SimulatedClock()

@@ -10,7 +10,8 @@ import pytest
 from aiohttp import web
 
 from sardonyx.service import Service
-from sardonyx.service.delivery import dispatcher, endpoints, journal
+from sardonyx.service.accounts import endpoints
+from sardonyx.service.delivery import dispatcher, journal
 from tests.service.conftest import Open, make, soon
 from tests.service.receiver import Receiver, receiving
 from tests.service.test_delivery import publish, subscribed

@@ -16,9 +16,10 @@ from aiohttp import web
 
 from sardonyx import Document
 from sardonyx.errors import SettingsError
-from sardonyx.service import ServiceSettings, outgoing, resolver, sources
+from sardonyx.service import ServiceSettings, outgoing, resolver
+from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
+from sardonyx.service.sources import supervisor as sources
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 from tests.support.feeds import item, rss, run, serving, stored

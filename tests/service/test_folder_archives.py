@@ -12,8 +12,8 @@ import pytest
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.connectors import folder as folders
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources import folders
 from sardonyx.service.sources.memory import Memory
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, SHIP, tarred, zipped
 

@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.relational import install
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from sardonyx.store.maintenance import retention
 from tests.service.clock import SimulatedClock

@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from aiohttp import web
 
 from sardonyx.service import Service
-from sardonyx.service.delivery import webhooks
-from sardonyx.service.delivery.limiter import Limiter
+from sardonyx.service.connectors.webhook import transport as webhooks
+from sardonyx.service.connectors.webhook.limiter import Limiter
 from sardonyx.store import tables
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon

@@ -9,7 +9,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import create_app
-from sardonyx.service.sources.folders import FolderReader
+from sardonyx.service.connectors.folder import FolderReader
 from sardonyx.service.sources.memory import Memory
 from tests.service.conftest import make
 

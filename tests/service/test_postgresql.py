@@ -17,8 +17,8 @@ from fastapi.routing import APIRoute
 from sardonyx import Document, Subscription
 from sardonyx.errors import SettingsError
 from sardonyx.relational import install
+from sardonyx.service.accounts import endpoints
 from sardonyx.service.api import notifications
-from sardonyx.service.delivery import endpoints
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.delivery.claim import Claim
 from sardonyx.store.maintenance import counting, retention

@@ -10,7 +10,7 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import create_app
-from sardonyx.service.sources.folders import FolderReader
+from sardonyx.service.connectors.folder import FolderReader
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.reading.queries import Queries
 from tests.service.clock import SimulatedClock

@@ -18,12 +18,13 @@ import sqlalchemy as sa
 from sardonyx import Subscription
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.connectors import folder as folders
+from sardonyx.service.connectors.feed import source as feeds
+from sardonyx.service.connectors.feed.source import FeedReader
+from sardonyx.service.connectors.folder import FolderReader
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources import feeds, folders
-from sardonyx.service.sources import run as run_sources
-from sardonyx.service.sources.feeds import FeedReader
-from sardonyx.service.sources.folders import FolderReader
 from sardonyx.service.sources.memory import Memory
+from sardonyx.service.sources.supervisor import run as run_sources
 from sardonyx.store import tables
 from tests.service.conftest import soon
 from tests.support.feeds import Site, item, rss, run, stored

@@ -18,7 +18,7 @@ from sardonyx import Document, Subscription
 from sardonyx.cli import main
 from sardonyx.errors import SettingsError
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.service.operations.backup import backup, restore
 from sardonyx.store import Delivery, Store, tables
 from sardonyx.store.maintenance import counting

@@ -9,7 +9,7 @@ from aiohttp import web
 from standardwebhooks import Webhook
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.delivery.headers import check_headers
+from sardonyx.service.connectors.webhook.headers import check_headers
 from tests.service.conftest import listening
 from tests.service.receiver import receiving
 

@@ -12,9 +12,9 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from sardonyx.service import Service, ServiceSettings
+from sardonyx.service.connectors.feed.fetching import FeedPool
+from sardonyx.service.connectors.feed.source import FeedReader
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources.feeds import FeedReader
-from sardonyx.service.sources.fetching import FeedPool
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.records import StoredDocument
 from tests.service.clock import SimulatedClock

@@ -221,7 +221,7 @@ def topics(context: click.Context, file: Path, create: bool, partitions: int, re
       sardonyx route topics london.yaml --create --partitions 6 --replicas 3
     """
     with opened(file) as settings:
-        from sardonyx.routing.kafka.clients import missing_topics
+        from sardonyx.kafka.clients import missing_topics
         from sardonyx.routing.kafka.topics import create_topics, requirements
 
         # Kafka may list new topics a moment later only.

@@ -24,8 +24,8 @@ FILE = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_
 def opened(file: Path) -> Iterator[SiteSettings]:
     """The settings of a site; errors of the library and of Kafka end the command."""
     with common.failures():
+        from sardonyx.kafka.clients import KafkaException, tell_if_silent
         from sardonyx.routing.kafka import SiteSettings
-        from sardonyx.routing.kafka.clients import KafkaException, tell_if_silent
 
         settings = SiteSettings.read(file)
         try:

@@ -54,9 +54,12 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
         **_SOURCES,
     },
     "sardonyx.subscriptions": _moved("broker", "check load_index open_broker"),
-    "sardonyx.service.access": _moved("service.access.keys", "Key Keys"),
+    "sardonyx.service.access": _moved("service.tenants.keys", "Key Keys"),
     "sardonyx.service.areas": _moved("service.areas.selection", "Areas select"),
     "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
+    "sardonyx.service.publishing": _moved("service.publishing.publisher", "BusyError Publisher"),
+    "sardonyx.service.tenants.quotas": _moved("service.tenants.throttle", "Throttle ThrottledError"),
+    "sardonyx.service.sources": _moved("service.sources.supervisor", "run"),
     "sardonyx.service.summary": {
         **_moved("store.reading.activity", "Activity activity"),
         **_moved("store.records", "SourceState"),
@@ -86,8 +89,8 @@ def old_names(module: str) -> Callable[[str], Any]:
 
     def find(name: str) -> Any:
         if name == "__all__":  # asked only of modules that have nothing but old names
-            return list(NAMES[module])
-        if name not in NAMES[module]:
+            return list(NAMES.get(module, ()))
+        if name not in NAMES.get(module, ()):
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         place, replacement = NAMES[module][name]
         warn(f"{module}.{name}", replacement)

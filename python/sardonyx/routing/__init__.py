@@ -5,11 +5,12 @@ neighbours take it and which local subscriptions it satisfies. The functions her
 and a `Network` runs them in one process.
 """
 
+from sardonyx.kafka.records import Record
 from sardonyx.routing.interests import Change, Interests
 from sardonyx.routing.network import Delivery, Network
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.parts import Cargo
-from sardonyx.routing.records import Arrival, Record
+from sardonyx.routing.records import Arrival
 from sardonyx.routing.router import Router
 from sardonyx.routing.sites import Sites
 

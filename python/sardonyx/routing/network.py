@@ -14,12 +14,13 @@ import pyarrow as pa
 
 from sardonyx.broker import Broker
 from sardonyx.inputs import payloads
+from sardonyx.kafka.records import Received, Record
 from sardonyx.model import DeadLetter, Document, Notification, Subscription
 from sardonyx.reports import RegisterReport
 from sardonyx.routing.aggregation import Aggregator
 from sardonyx.routing.entries import for_site
 from sardonyx.routing.interests import QUERIES, Change, Interests
-from sardonyx.routing.records import Arrival, Received, Record, arrivals
+from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.routing.sharded_router import ShardedRouter
 from sardonyx.routing.sites import Sites

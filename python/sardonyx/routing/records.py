@@ -4,35 +4,19 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from json.encoder import encode_basestring_ascii as _quoted
 from typing import Any, NamedTuple
 
+from sardonyx.kafka.records import UNREADABLE, UNREADABLE_REASON, Received, Record
 from sardonyx.model import DeadLetter, Document, Notification, parse_time
 
-__all__ = [
-    "SERVICE",
-    "UNREADABLE",
-    "UNREADABLE_REASON",
-    "Arrival",
-    "Headers",
-    "Received",
-    "Record",
-    "arrivals",
-    "dead_letter",
-    "notification",
-    "refusal",
-]
-
-Headers = Sequence[tuple[str, bytes]]
+__all__ = ["SERVICE", "Arrival", "arrivals", "dead_letter", "notification", "refusal"]
 
 SERVICE = "sardonyx-service"
 """The header by which a service marks what it publishes; it travels on as the source `sardonyx-service:MARK`."""
-UNREADABLE: Headers = (("", b""),)
-"""Stands for the headers of a record that the client cannot decode."""
-UNREADABLE_REASON = "the name of one of its headers is not UTF-8"
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -55,29 +39,6 @@ class RerootedArrival(Arrival):
 
     origin: str | None = None
     """The site where it was published."""
-
-
-class Record(NamedTuple):
-    """A Kafka record for the topic `link.SITE`, `notifications`, `matched` or `dead-letters`."""
-
-    topic: str
-    key: bytes
-    value: bytes
-    headers: Headers = ()
-
-
-class Received(NamedTuple):
-    """A record of the topic `documents`, or of a link, as any client of Kafka reads it."""
-
-    key: bytes | None
-    value: bytes | None
-    headers: Iterable[tuple[str, bytes | None]] | None
-    partition: int
-    offset: int
-    sent_us: int | None = None
-    """The record's own time, in microseconds since 1970; negative if Kafka has none, and then the clock counts."""
-    neighbour: str | None = None
-    """Whose link it comes from; None: it was published here."""
 
 
 def arrivals(

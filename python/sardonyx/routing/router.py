@@ -11,11 +11,12 @@ from sardonyx.broker import Broker, Routes
 from sardonyx.errors import GenerationError, SettingsError
 from sardonyx.generations import clean, publish_generation
 from sardonyx.inputs.encoding import as_bytes
+from sardonyx.kafka.records import Headers, Record
 from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.answers import answers
 from sardonyx.routing.interests import EVERYTHING, Change, Interests
 from sardonyx.routing.parts import LINK, Cargo, Part, part_of
-from sardonyx.routing.records import Arrival, Headers, Record, RerootedArrival, dead_letter, notification, refusal
+from sardonyx.routing.records import Arrival, RerootedArrival, dead_letter, notification, refusal
 from sardonyx.routing.sites import Sites
 from sardonyx.routing.table import Hop, RoutingTable, by_target
 from sardonyx.settings import BrokerSettings

@@ -8,9 +8,10 @@ from collections.abc import Sequence
 import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.partitions import Partitions
 from sardonyx.routing.planner import Planner
-from sardonyx.routing.records import Arrival, Received, Record
+from sardonyx.routing.records import Arrival
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, Handover, Tickets, forwarder, match_handed
 from sardonyx.subscriptions import tabular

@@ -19,8 +19,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sardonyx.broker import Broker
+from sardonyx.kafka.records import Headers, Received, Record
 from sardonyx.routing.partitions import Partitions
-from sardonyx.routing.records import Arrival, Headers, Received, Record, arrivals
+from sardonyx.routing.records import Arrival, arrivals
 from sardonyx.routing.router import Router
 from sardonyx.settings import Limits
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
-import importlib.util
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,12 +14,13 @@ from sardonyx import __version__
 from sardonyx.service import api, console
 from sardonyx.service.access.gate import Gate
 from sardonyx.service.access.head import Head
+from sardonyx.service.access.inactive import Inactive
 from sardonyx.service.access.proxy import PublicUrl
 from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.api.shortcut import Shortcut
-from sardonyx.service.operations.standby import Inactive
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
+from sardonyx.service.sources import supervisor
 
 __all__ = ["create_app"]
 
@@ -35,11 +34,8 @@ def create_app(service: Service) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         await service.start()
-        tasks: list[asyncio.Task[Any]] = []
-        if importlib.util.find_spec("sardonyx.service.sources"):
-            sources = importlib.import_module("sardonyx.service.sources")
-            await asyncio.to_thread(sources.retire_others, service)
-            tasks.append(asyncio.create_task(sources.run(service)))
+        await asyncio.to_thread(supervisor.retire_others, service)
+        tasks: list[asyncio.Task[Any]] = [asyncio.create_task(supervisor.run(service))]
         if service.site is not None:
             from sardonyx.service import site  # needs the extra `kafka`
 

@@ -22,9 +22,9 @@ from sardonyx.errors import (
     SubscriptionFileError,
 )
 from sardonyx.model import DeadLetter
-from sardonyx.service.account import ForbiddenStreamError
-from sardonyx.service.publishing import BusyError
-from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.service.accounts.account import ForbiddenStreamError
+from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import DATABASE_ERRORS, VALUE_ERRORS, failure_of
 from sardonyx.store.db.fence import DisplacedError
 

@@ -18,26 +18,26 @@ from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.model import Document
-from sardonyx.service.access.keys import Keys, read_key_file
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.areas.parts import PartSelector
-from sardonyx.service.channels.items import item_of
-from sardonyx.service.channels.sender import Channels
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.sender import Channels
+from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
+from sardonyx.service.connectors.kafka.transport import TopicWriters
 from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
-from sardonyx.service.delivery.topics import TopicWriters
-from sardonyx.service.formats.intake import Intake
-from sardonyx.service.formats.recipients import Recipients
-from sardonyx.service.formats.upgrade import adopt_stored
-from sardonyx.service.kafka.cluster import clusters_of, site_of
-from sardonyx.service.notices import Notices
-from sardonyx.service.operations.metrics import Metrics
-from sardonyx.service.publishing import Publisher
+from sardonyx.service.intake.intake import Intake
+from sardonyx.service.metrics import Metrics
+from sardonyx.service.publishing.notices import Notices
+from sardonyx.service.publishing.publisher import Publisher
+from sardonyx.service.publishing.recipients import Recipients
+from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.publishing.upgrade import adopt_stored
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.subscriptions import LiveSubscriptions
 from sardonyx.service.tenants.budgets import FairMatcher
-from sardonyx.service.tenants.joins import TenantJoins
+from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.store import match_waiting, notifications, suspension

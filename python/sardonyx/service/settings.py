@@ -18,9 +18,9 @@ from pydantic_core import PydanticCustomError
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import public_url
-from sardonyx.service.channels.settings import ChannelsByName, ChannelSettings
-from sardonyx.service.kafka.settings import ClustersByName, is_topic
-from sardonyx.service.tenants.quotas import Quotas
+from sardonyx.service.connectors.apprise.settings import ChannelsByName, ChannelSettings
+from sardonyx.service.connectors.kafka.settings import ClustersByName, is_topic
+from sardonyx.service.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.reference_data.settings import LookupSettings
 from sardonyx.store.scope import Tenant

@@ -34,7 +34,7 @@ class KafkaWriter:
         Raises `SettingsError` for a URI that Spark cannot open, and `confluent_kafka.KafkaException`.
         """
         # Its package is an extra.
-        from sardonyx.routing.kafka import clients
+        from sardonyx.kafka import clients
 
         self._topic = topic
         self._settings = {"allow.auto.create.topics": True, **settings}
@@ -49,7 +49,7 @@ class KafkaWriter:
         Raises `confluent_kafka.KafkaException`; then nothing of the batch is visible, and it can be written again.
         Logs a warning when it skips a batch: that is right after a crash, but not if Spark has lost its checkpoint.
         """
-        from sardonyx.routing.kafka import clients
+        from sardonyx.kafka import clients
         from sardonyx.routing.kafka.outbox import committed
 
         if self._producer is None:
@@ -70,8 +70,8 @@ class KafkaWriter:
             self._send((pickle.load(spool) for _ in range(count)), batch_id)  # noqa: S301  written just above
 
     def _send(self, rows: Iterable[tuple[Any, Any]], batch_id: int) -> None:
-        from sardonyx.routing.kafka import clients
-        from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
+        from sardonyx.kafka import clients
+        from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 
         producer, self._producer = self._producer, None  # it may be unusable after a failure
         assert producer is not None

@@ -11,7 +11,7 @@ import pytest
 from sardonyx import Document, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.profiles.prose import laid_out
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery
 from tests.service.conftest import soon
 from tests.support.feeds import atom

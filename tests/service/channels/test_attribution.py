@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from sardonyx.service.channels.channel import Shipment
-from sardonyx.service.channels.outcomes import Fault
+from sardonyx.service.connectors.apprise.channel import Shipment
+from sardonyx.service.connectors.apprise.outcomes import Fault
 from tests.service.channels.test_failures import NTFY, channel, send
 
 VONAGE = "vonage://key:secret@12025550123/12025550124"

@@ -13,7 +13,7 @@ import pytest
 import sqlalchemy as sa
 
 from sardonyx import Document, Subscription
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import endpoints
 from sardonyx.store import Delivery, tables
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon

@@ -11,10 +11,10 @@ import pytest
 import requests
 
 from sardonyx import Document, Subscription
-from sardonyx.service.channels import consent, pacing
-from sardonyx.service.channels.channel import Channel, Shipment
-from sardonyx.service.channels.outcomes import Fault
-from sardonyx.service.delivery import endpoints
+from sardonyx.service.accounts import consent, endpoints
+from sardonyx.service.connectors.apprise import pacing
+from sardonyx.service.connectors.apprise.channel import Channel, Shipment
+from sardonyx.service.connectors.apprise.outcomes import Fault
 from sardonyx.service.settings import ChannelSettings
 from sardonyx.store import Delivery
 from tests.service.channels.test_services import DISCORD, SERVICES, SLACK, TELEGRAM

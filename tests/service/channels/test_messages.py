@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from sardonyx.service.channels.messages import Item, Layout, compose
-from sardonyx.service.channels.text import inert, plain, readable
+from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
+from sardonyx.service.delivery.text import inert, plain, readable
 
 MARKUP = [
     *("*", "**", "_", "__", "`", "```", "~~", "||", "\\", "# ", "> ", "\n", "\n\n", " ", "a", "===", "---", "&lt;"),

@@ -9,8 +9,8 @@ import re
 
 import pytest
 
-from sardonyx.service.channels.channel import Channel
-from sardonyx.service.channels.messages import Item, compose
+from sardonyx.service.connectors.apprise.channel import Channel
+from sardonyx.service.connectors.apprise.messages import Item, compose
 from sardonyx.service.settings import ChannelSettings
 
 SENTENCES = {

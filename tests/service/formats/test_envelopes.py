@@ -9,8 +9,8 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import Service
-from sardonyx.service.sources.feeds import FeedReader
-from sardonyx.service.sources.folders import FolderReader
+from sardonyx.service.connectors.feed.source import FeedReader
+from sardonyx.service.connectors.folder import FolderReader
 from sardonyx.service.sources.memory import Memory
 from tests.service.conftest import client_of, make
 from tests.service.formats.conftest import STREAMS, Driver

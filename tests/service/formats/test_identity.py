@@ -8,7 +8,7 @@ from fastapi.testclient import TestClient
 from sardonyx import Document
 from sardonyx.profiles import Profile
 from sardonyx.service import Service
-from sardonyx.service.sources.publishing import documents_of, fingerprint, publish
+from sardonyx.service.intake.deduplication import documents_of, fingerprint, publish
 from tests.service.formats.conftest import Driver
 from tests.support.formats import alert, invoice, sbdh, statement
 from tests.support.shared_data import DATA, needs_data

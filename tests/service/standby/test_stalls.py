@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from sardonyx import Document
-from sardonyx.service.operations.stalls import Stalls
+from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.delivery import endpoints, log_end
 from tests.service.conftest import listening, make, soon

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from sardonyx import Document, Subscription
-from sardonyx.service.delivery import endpoints
-from sardonyx.service.tenants import management
+from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts import tenants as management
 from sardonyx.store import Delivery
 from sardonyx.store.scope import Tenant
 from tests.service.conftest import make, soon

@@ -15,7 +15,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from sardonyx.service.tenants.quotas import Quotas
+from sardonyx.service.quotas import Quotas
 from tests.service.process import serving
 from tests.service.test_limits import CAP, kill_at_the_cap, peak_bytes
 

@@ -10,10 +10,10 @@ import time
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.kafka.announcements import Announcement
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.clients import LOG, KafkaException
 from sardonyx.routing.kafka.demand import Demand
 from sardonyx.routing.kafka.following import POLL_S, Follower, registrations
 from sardonyx.routing.kafka.neighbours import ALL, Neighbour

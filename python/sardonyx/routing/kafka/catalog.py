@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Any
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import KafkaError, KafkaException
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaError, KafkaException
 from sardonyx.routing.kafka.settings import SiteSettings
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import Consumer, Message, TopicPartition
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, Message, TopicPartition
 
 __all__ = ["CatchUp"]
 

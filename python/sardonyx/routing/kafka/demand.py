@@ -9,10 +9,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
+from sardonyx.kafka import clients
 from sardonyx.model import Subscription
 from sardonyx.routing.aggregation import Aggregator
 from sardonyx.routing.interests import EVERYTHING, QUERIES, Change, Interests
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import OwnInterests
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.sites import Sites

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka.clients import LOG, KafkaException
+from sardonyx.kafka.clients import LOG, KafkaException
 from sardonyx.routing.kafka.plans import Plans
 from sardonyx.routing.kafka.queues import Queues, runs_on
 from sardonyx.routing.kafka.settings import SiteSettings

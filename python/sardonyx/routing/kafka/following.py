@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.catch_up import CatchUp
-from sardonyx.routing.kafka.clients import LOG, Consumer, Message, TopicPartition
 from sardonyx.routing.kafka.registrations import Registration, Source
 from sardonyx.routing.kafka.settings import SiteSettings
 

@@ -13,12 +13,12 @@ from operator import itemgetter
 
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, SardonyxError, SettingsError
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Document, Subscription
 from sardonyx.routing.hosts import Host, Place, choose_hosts, near
 from sardonyx.routing.interests import QUERIES, Interests, conditions, filters_of
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.announcements import Announcements
-from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.registrations import host_of, register, unregister, write_hosts
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.status import SHORT_S, interests, link_router, link_tables, queries_at

@@ -16,8 +16,8 @@ from functools import cached_property
 from typing import NamedTuple
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.outbox import committed
 from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings

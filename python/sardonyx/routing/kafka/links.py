@@ -8,11 +8,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, Consumer, KafkaError, KafkaException, Message, TopicPartition
+from sardonyx.kafka.records import Received
 from sardonyx.routing.kafka.catalog import Catalog
-from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.records import Received
 
 __all__ = ["Link"]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka.clients import KafkaError
+from sardonyx.kafka.clients import KafkaError
 
 __all__ = ["IDLE_S", "check_fenced"]
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from sardonyx.kafka.clients import LOG
 from sardonyx.routing import entries
 from sardonyx.routing.entries import Entries
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.clients import LOG
 from sardonyx.routing.kafka.following import Follower, taken
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.tables import InterestsTopic, SealedTable

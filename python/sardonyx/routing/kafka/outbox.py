@@ -11,12 +11,13 @@ from itertools import groupby
 from typing import Any
 
 from sardonyx.errors import SettingsError
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
+from sardonyx.kafka.records import Received, Record
 from sardonyx.model import Document
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.sizes import SizeLimits
-from sardonyx.routing.records import Arrival, Received, Record, arrivals, dead_letter
+from sardonyx.routing.records import Arrival, arrivals, dead_letter
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import LANE, TICKET, Handover, forwarder, with_letter
 

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.shards import TICKET
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hashlib
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import LOG, TopicPartition
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, TopicPartition
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.partitions import Partitions
 

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 
 from confluent_kafka import ConsumerGroupTopicPartitions
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import KafkaException, TopicPartition
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaException, TopicPartition
+from sardonyx.kafka.records import Received
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.records import Received
 
 __all__ = ["Position", "Queues", "runs_on"]
 

@@ -12,9 +12,9 @@ from pydantic import Field
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
+from sardonyx.kafka import clients
 from sardonyx.model import Subscription
 from sardonyx.reports import RegisterReport
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.topics import require_registrations
 from sardonyx.settings import BrokerSettings, Settings

@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from sardonyx.broker import Broker
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
-from sardonyx.routing.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.following import AT_ONCE, POLL_S, follower
 from sardonyx.routing.kafka.registrations import Registration
 from sardonyx.routing.kafka.settings import SiteSettings

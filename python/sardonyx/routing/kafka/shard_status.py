@@ -8,8 +8,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
 
+from sardonyx.kafka import clients
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka import clients
 from sardonyx.routing.kafka.following import AT_ONCE
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.plans import Plans

@@ -11,8 +11,9 @@ from itertools import groupby
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import LOG
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka.outbox import routed
 from sardonyx.routing.kafka.plans import Plans
 from sardonyx.routing.kafka.progress import Progress
@@ -22,7 +23,7 @@ from sardonyx.routing.kafka.shard_index import ShardIndex
 from sardonyx.routing.kafka.stage import Stage
 from sardonyx.routing.kafka.subscriptions import LocalSubscriptions
 from sardonyx.routing.kafka.topics import require_topics
-from sardonyx.routing.records import Arrival, Received, Record, dead_letter
+from sardonyx.routing.records import Arrival, dead_letter
 from sardonyx.routing.router import Router
 from sardonyx.routing.shards import PLAN, VERSION, Match, Tickets, header, match_handed
 

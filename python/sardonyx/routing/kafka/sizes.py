@@ -7,8 +7,8 @@ from typing import Any
 
 import pyarrow as pa
 
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.records import Record
+from sardonyx.kafka import clients
+from sardonyx.kafka.records import Record
 
 __all__ = ["OVERHEAD_BYTES", "SizeLimits"]
 

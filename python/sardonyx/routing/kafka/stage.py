@@ -10,15 +10,15 @@ from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
-from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.links import Ends
 from sardonyx.routing.kafka.membership import IDLE_S, check_fenced
 from sardonyx.routing.kafka.outbox import Outbox, committed, next_size
 from sardonyx.routing.kafka.queues import Position, Queues
 from sardonyx.routing.kafka.settings import SiteSettings
-from sardonyx.routing.records import Received, Record
 
 __all__ = ["Stage"]
 

@@ -9,11 +9,12 @@ from dataclasses import dataclass, replace
 import pyarrow as pa
 
 from sardonyx.broker import Broker
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.model import Document
 from sardonyx.routing.entries import SILENT_KEY
 from sardonyx.routing.interests import conditions, filters_of
-from sardonyx.routing.kafka import clients, shard_status
-from sardonyx.routing.kafka.clients import Consumer, KafkaError, KafkaException, TopicPartition
+from sardonyx.routing.kafka import shard_status
 from sardonyx.routing.kafka.ledger import Ledger
 from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.registrations import Registration

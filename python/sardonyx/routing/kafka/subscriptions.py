@@ -9,8 +9,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
+from sardonyx.kafka.clients import LOG
 from sardonyx.model import Subscription
-from sardonyx.routing.kafka.clients import LOG
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.planner import Planner
 from sardonyx.subscriptions import tabular

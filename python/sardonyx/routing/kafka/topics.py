@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from confluent_kafka.cimpl import NewTopic
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG
 from sardonyx.routing.kafka.announcements import PART_BYTES
-from sardonyx.routing.kafka.clients import LOG
 from sardonyx.routing.kafka.ownership import foreign_group, foreign_topics
 from sardonyx.routing.kafka.progress import METADATA_BYTES, Progress
 from sardonyx.routing.kafka.settings import SiteSettings

@@ -13,9 +13,10 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Mapping
 
 from sardonyx.broker import Broker
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
+from sardonyx.kafka.records import Received
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
-from sardonyx.routing.kafka.clients import LOG, Consumer, KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
 from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.ledger import Ledger, document_offsets
@@ -26,7 +27,6 @@ from sardonyx.routing.kafka.progress import Progress
 from sardonyx.routing.kafka.settings import SiteSettings
 from sardonyx.routing.kafka.subscriptions import held_by_router
 from sardonyx.routing.kafka.topics import require_topics
-from sardonyx.routing.records import Received
 from sardonyx.routing.router import Router
 
 __all__ = ["Worker"]

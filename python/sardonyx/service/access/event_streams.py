@@ -8,9 +8,10 @@ from collections.abc import AsyncGenerator, Mapping
 from starlette.types import Receive, Scope, Send
 
 from sardonyx.service.access.responses import Streamed
-from sardonyx.service.account import Account, Host
+from sardonyx.service.accounts.account import Account, Host
 from sardonyx.service.problems import Problem
-from sardonyx.service.tenants.quotas import Throttle, exceeded
+from sardonyx.service.quotas import exceeded
+from sardonyx.service.tenants.throttle import Throttle
 
 __all__ = ["EventStream"]
 

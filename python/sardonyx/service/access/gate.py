@@ -18,12 +18,12 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from sardonyx.errors import QuotaError
 from sardonyx.service.access.bodies import Body, BodyLimit, MemoryBudget, Reservation
-from sardonyx.service.access.keys import needed
 from sardonyx.service.access.responses import Sender
 from sardonyx.service.access.rules import ANYBODY, OPERATOR, RULES
 from sardonyx.service.access.validation import check_url, checked_body
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.problems import Problem, problem_of
+from sardonyx.service.tenants.keys import needed
 
 if TYPE_CHECKING:
     from sardonyx.service.service import Service

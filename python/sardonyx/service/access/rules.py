@@ -10,7 +10,7 @@ from typing import Annotated
 
 from fastapi import Depends, Request
 
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 
 __all__ = ["ANYBODY", "OPERATOR", "RULES", "Caller"]
 

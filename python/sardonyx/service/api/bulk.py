@@ -18,9 +18,9 @@ from sardonyx.errors import MissingExtraError, SubscriptionFileError
 from sardonyx.inputs.charsets import header_codec
 from sardonyx.reports import RegisterReport
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.api.models import ImportState, Refusal
-from sardonyx.service.imports import with_options
 from sardonyx.service.problems import Problem, documented
 from sardonyx.store import Delivery
 from sardonyx.store.keys import Key

@@ -10,7 +10,9 @@ from fastapi.concurrency import run_in_threadpool
 
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.tenants import NAME
 from sardonyx.service.api.models import (
     AttemptState,
     ChannelState,
@@ -20,10 +22,8 @@ from sardonyx.service.api.models import (
     Place,
     RemovedState,
 )
-from sardonyx.service.delivery import endpoints
-from sardonyx.service.delivery.webhooks import Answer
+from sardonyx.service.connectors.webhook.transport import Answer
 from sardonyx.service.problems import Problem, documented
-from sardonyx.service.tenants.management import NAME
 
 __all__ = ["router"]
 

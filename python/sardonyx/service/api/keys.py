@@ -9,11 +9,11 @@ from urllib.parse import urlencode
 from fastapi import APIRouter, Query, Request, Response
 from pydantic import Field
 
-from sardonyx.service.access.links import LINK_LIFETIME
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import FeedFields, KeyFields, KeyState, Model, NewFeed, NewKey, Number
 from sardonyx.service.problems import Problem, documented
+from sardonyx.service.tenants.links import LINK_LIFETIME
 
 __all__ = ["LinkFields", "make_feed_url", "router", "sign_in_link"]
 

@@ -16,10 +16,10 @@ from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.responses import Part, chunks, respond
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.api import atom as feed
 from sardonyx.service.api.models import NotificationState, Number
 from sardonyx.service.api.pages import array_part
-from sardonyx.service.delivery import atom as feed
 from sardonyx.service.delivery.log import Entry, filter_of
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service

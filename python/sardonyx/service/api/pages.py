@@ -11,7 +11,7 @@ from fastapi import Response
 from pydantic_core import to_json
 
 from sardonyx.service.access.responses import Part, respond
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import NotificationState, StoryState
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.problems import Problem

@@ -12,11 +12,11 @@ from fastapi.concurrency import run_in_threadpool
 from pydantic import Field
 
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts import tenants as management
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import Model
 from sardonyx.service.problems import Problem, documented
 from sardonyx.service.service import Service
-from sardonyx.service.tenants import management
 from sardonyx.store.scope import Tenant
 from sardonyx.store.tenants import Holdings
 

@@ -21,8 +21,8 @@ from sardonyx.model import Document
 from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
 from sardonyx.service.api import lines
-from sardonyx.service.formats.identity import Incoming
 from sardonyx.service.problems import Problem
+from sardonyx.service.publishing.identity import Incoming
 from sardonyx.service.service import Service
 from sardonyx.settings import Limits
 from sardonyx.store.documents import as_bytes, is_storable

@@ -11,7 +11,7 @@ from typing import Any
 from fastapi import APIRouter
 from fastapi.responses import Response
 
-from sardonyx.service.channels import consent
+from sardonyx.service.accounts import consent
 from sardonyx.service.console.rendering import Pages
 from sardonyx.service.service import Service
 from sardonyx.store.scope import tenant_of

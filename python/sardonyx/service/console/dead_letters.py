@@ -13,10 +13,10 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
-from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
 
 __all__ = ["router"]

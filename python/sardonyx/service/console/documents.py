@@ -17,7 +17,7 @@ from sardonyx.model import Document
 from sardonyx.service.access.event_streams import EventStream
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import download, turn_by_number
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import Number
 from sardonyx.service.areas import selection as areas
 from sardonyx.service.console.drawing import drawn

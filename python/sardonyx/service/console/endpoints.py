@@ -12,10 +12,10 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import QuotaError, SettingsError
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts import endpoints
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.connectors.webhook.transport import Answer
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.delivery import endpoints
-from sardonyx.service.delivery.webhooks import Answer
 from sardonyx.service.problems import Problem
 from sardonyx.store.reading.activity import batch_sizes
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sardonyx.model import Subscription
-from sardonyx.service import backtesting
-from sardonyx.service.account import Account
+from sardonyx.service.accounts import backtesting
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import counted
 from sardonyx.store.records import Backtest
 

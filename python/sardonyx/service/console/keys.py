@@ -10,11 +10,11 @@ from fastapi.responses import RedirectResponse, Response
 from pydantic import BaseModel, Field
 
 from sardonyx.errors import QuotaError, SettingsError
-from sardonyx.service.access.keys import SCOPES
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.models import Number
 from sardonyx.service.console.rendering import Pages, place, route_class
+from sardonyx.service.tenants.keys import SCOPES
 
 __all__ = ["router"]
 

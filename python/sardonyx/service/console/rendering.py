@@ -26,7 +26,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.service.console.summary import Titles
 from sardonyx.service.problems import Problem, problem_of
 from sardonyx.service.service import Service
-from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.db.failures import VALUE_ERRORS
 from sardonyx.store.reading.queries import MANY
 from sardonyx.store.records import StoredDocument

@@ -12,10 +12,10 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.service.access.bodies import Body, BodyLimit
 from sardonyx.service.access.gate import COOKIE, require_own_page
-from sardonyx.service.access.keys import Key
 from sardonyx.service.console.rendering import Pages, is_only_here, route_class
 from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
+from sardonyx.service.tenants.keys import Key
 
 __all__ = ["refusal_page", "router"]
 

@@ -9,16 +9,16 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SardonyxError, SubscriptionError, UnknownSubscriptionError
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.backtesting import alone, cautions
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
 from sardonyx.service.service import Service
-from sardonyx.service.tenants.quotas import ThrottledError
+from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.reading.matches import Matches, matches_of
 from sardonyx.store.records import Backtest, StoredSubscription
 

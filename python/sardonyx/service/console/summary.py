@@ -10,7 +10,7 @@ from threading import Lock
 
 from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.service import Service
 from sardonyx.store.records import StoredDocument
 from sardonyx.store.scope import NOTICES, prefix_in

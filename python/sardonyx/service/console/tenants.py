@@ -13,14 +13,14 @@ from fastapi.responses import RedirectResponse, Response
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.access.rules import Caller
-from sardonyx.service.account import Account
+from sardonyx.service.accounts import tenants as management
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.api.keys import LinkFields, sign_in_link
 from sardonyx.service.api.tenants import state_of
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
+from sardonyx.service.quotas import Quotas
 from sardonyx.service.service import Service
-from sardonyx.service.tenants import management
-from sardonyx.service.tenants.quotas import Quotas
 from sardonyx.store.scope import NOTICES, Tenant
 
 __all__ = ["router"]

@@ -13,14 +13,14 @@ import aiohttp
 
 from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
-from sardonyx.service.channels.sender import Channels, ChannelSender, may_receive
-from sardonyx.service.channels.topics import TopicChannel
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.sender import Channels, ChannelSender, may_receive
+from sardonyx.service.connectors.kafka.channel import TopicChannel
+from sardonyx.service.connectors.kafka.transport import TopicSender, TopicWriters
+from sardonyx.service.connectors.webhook.limiter import Limiter
+from sardonyx.service.connectors.webhook.transport import Answer, Message, Sender
 from sardonyx.service.delivery.journal import Journal
-from sardonyx.service.delivery.limiter import Limiter
 from sardonyx.service.delivery.log import Log
-from sardonyx.service.delivery.topics import TopicSender, TopicWriters
-from sardonyx.service.delivery.webhooks import Answer, Message, Sender
 from sardonyx.service.delivery.worker import Tell, Transport, Worker
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import Store

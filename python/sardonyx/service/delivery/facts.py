@@ -15,11 +15,11 @@ from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.prose import with_bullets
-from sardonyx.service.account import Account
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
-from sardonyx.service.channels.text import cut
+from sardonyx.service.delivery.text import cut
 from sardonyx.store.records import StoredNotification
 
 __all__ = ["facts_of", "summary", "written"]

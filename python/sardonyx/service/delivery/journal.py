@@ -8,9 +8,9 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
+from sardonyx.service.connectors.webhook.transport import Answer, Message
 from sardonyx.service.delivery.log import Entry
-from sardonyx.service.delivery.webhooks import Answer, Message
-from sardonyx.service.operations.stalls import Stalls
+from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store import Store
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery import endpoints

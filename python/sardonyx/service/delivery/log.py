@@ -14,7 +14,7 @@ from typing import Any
 
 from pydantic_core import to_json
 
-from sardonyx.service.operations.stalls import Stalls
+from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
 from sardonyx.store import Store
 from sardonyx.store.delivery import log

@@ -11,9 +11,9 @@ from datetime import datetime, timedelta
 from typing import Protocol
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.webhook.transport import Answer, Message
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
-from sardonyx.service.delivery.webhooks import Answer, Message
 from sardonyx.store.delivery.endpoints import Progress
 
 __all__ = ["Tell", "Transport", "Worker"]

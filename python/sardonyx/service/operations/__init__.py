@@ -1,1 +1,1 @@
-"""Start-up, the server process, metrics, retention and backups."""
+"""The server process, its standby, and backups."""

@@ -12,14 +12,14 @@ from types import FrameType
 
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
-from sardonyx.service.access.keys import read_key_file
 from sardonyx.service.app import create_app
-from sardonyx.service.channels.sender import channels_of
-from sardonyx.service.kafka.cluster import clusters_of, site_of
+from sardonyx.service.connectors.apprise.sender import channels_of
+from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.tenants.keys import read_key_file
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery.lock import ServiceLock

@@ -10,44 +10,23 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from starlette.responses import PlainTextResponse, Response
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
+from sardonyx.service.access.inactive import refusal
 from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.operations.listener import Listener
-from sardonyx.service.problems import Problem
 from sardonyx.service.service import Service
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.db.failures import DATABASE_ERRORS, failure_of
 from sardonyx.store.delivery.lock import HEARTBEAT_SECONDS, ServiceLock
 from sardonyx.system.shutdown import end_within
 
-__all__ = ["Inactive", "stand_by"]
+__all__ = ["stand_by"]
 
 _POLL_SECONDS = 0.5
 _RECONNECT_SECONDS = 3 * HEARTBEAT_SECONDS
 """After a restart of the database, the active process gets the first chance at its lock."""
 _END_SECONDS = 10
-
-
-class Inactive:
-    """ASGI middleware that answers 503 to all but the liveness probe, unless this process serves its store."""
-
-    def __init__(self, app: ASGIApp, root_path: str, is_active: Callable[[], bool]) -> None:
-        self._app, self._root_path, self._is_active = app, root_path, is_active
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer a request, or pass it on."""
-        is_passed = scope["type"] != "http" or self._is_active()
-        await (self._app if is_passed else _refusal(scope, self._root_path))(scope, receive, send)
-
-
-def _refusal(scope: Scope, root_path: str) -> Response:
-    headers = {"Connection": "close"}
-    if scope["path"] in ("/healthz", f"{root_path}/healthz"):
-        return PlainTextResponse("ok\n", headers=headers)
-    said = "this process is on standby; send the request to the active one, or retry"
-    return Problem(503, "not_active", said, {**headers, "Retry-After": "1"}).response()
 
 
 def stand_by(settings: ServiceSettings, listening: socket.socket, on_wait: Callable[[str], None]) -> Service | None:
@@ -110,7 +89,7 @@ def _refusing(listening: socket.socket, root_path: str) -> Iterator[None]:
     """Answer on a duplicate of the socket, so that the port stays open until the service accepts on it."""
 
     async def app(scope: Scope, receive: Receive, send: Send) -> None:
-        await _refusal(scope, root_path)(scope, receive, send)
+        await refusal(scope, root_path)(scope, receive, send)
 
     server = Listener(Reconnecting(app), lifespan="off", ws="none")
     thread = threading.Thread(target=server.run, args=([listening.dup()],), name="sardonyx-standby", daemon=True)

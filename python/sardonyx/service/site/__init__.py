@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from functools import partial
 
 from sardonyx.model import Document
-from sardonyx.service.kafka.cluster import Site
+from sardonyx.service.connectors.kafka.cluster import Site
+from sardonyx.service.connectors.kafka.source import TopicReader
 from sardonyx.service.service import Service
 from sardonyx.service.site.exporting import Exporter
 from sardonyx.service.site.registering import Registrar
 from sardonyx.service.site.returning import has_expired
 from sardonyx.service.sources.health import Health
-from sardonyx.service.sources.topics import TopicReader
 from sardonyx.store import outbox
 
 __all__ = ["run"]

@@ -7,13 +7,14 @@ import time
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaException, TopicPartition
+from sardonyx.kafka.records import Record
 from sardonyx.model import DeadLetter
-from sardonyx.routing.kafka import clients
-from sardonyx.routing.kafka.clients import KafkaException, TopicPartition
-from sardonyx.routing.records import SERVICE, Record
-from sardonyx.service.kafka.cluster import Site
-from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection
-from sardonyx.service.kafka.writer import RecordRefusedError, Writer
+from sardonyx.routing.records import SERVICE
+from sardonyx.service.connectors.kafka.cluster import Site
+from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS, Connection
+from sardonyx.service.connectors.kafka.writer import RecordRefusedError, Writer
 from sardonyx.service.service import Service
 from sardonyx.service.site.returning import mark
 from sardonyx.service.sources.health import Health

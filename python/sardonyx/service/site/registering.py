@@ -7,11 +7,11 @@ import logging
 import time
 from collections.abc import Sequence
 
-from sardonyx.routing.kafka import clients
+from sardonyx.kafka import clients
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.router import SERVICE_PREFIX
-from sardonyx.service.kafka.cluster import Site
-from sardonyx.service.kafka.connection import CHECK_SECONDS, Connection
+from sardonyx.service.connectors.kafka.cluster import Site
+from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS, Connection
 from sardonyx.service.service import Service
 from sardonyx.service.site.wanted import Wanted
 from sardonyx.service.sources.health import Health

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from sardonyx.routing.records import SERVICE, Received
+from sardonyx.kafka.records import Received
+from sardonyx.routing.records import SERVICE
 from sardonyx.routing.shards import header
 from sardonyx.service.service import Service
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from datetime import timedelta
 from typing import NoReturn
 
-from sardonyx.service.kafka.cluster import Cluster
+from sardonyx.service.connectors.kafka.cluster import Cluster
 from sardonyx.service.service import Service
 from sardonyx.service.sources.memory import Memory
 

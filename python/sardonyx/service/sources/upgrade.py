@@ -19,13 +19,13 @@ from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
-from sardonyx.service.formats.identity import Incoming
-from sardonyx.service.formats.references import UNSTORED
+from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
+from sardonyx.service.connectors.feed.fetching import FetchError, Response
+from sardonyx.service.intake.deduplication import document_of, fingerprint
+from sardonyx.service.publishing.identity import Incoming
+from sardonyx.service.publishing.references import UNSTORED
 from sardonyx.service.service import Service
-from sardonyx.service.sources.contents import Contents, ContentsReader
-from sardonyx.service.sources.fetching import FetchError, Response
 from sardonyx.service.sources.memory import Memory
-from sardonyx.service.sources.publishing import document_of, fingerprint
 from sardonyx.store import sources
 from sardonyx.store.lookup import Found
 

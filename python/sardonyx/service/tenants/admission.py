@@ -13,8 +13,8 @@ import pyarrow.compute as pc
 from sardonyx.broker import Broker
 from sardonyx.errors import InvalidFieldError, QuotaError, SardonyxError, SettingsError, from_core
 from sardonyx.model import Subscription
+from sardonyx.service.quotas import Quotas, exceeded
 from sardonyx.service.settings import ServiceSettings
-from sardonyx.service.tenants.quotas import Quotas, exceeded
 from sardonyx.service.tenants.sizes import is_too_large, subscription_bytes, too_large, too_much
 from sardonyx.store.documents import is_storable
 from sardonyx.store.scope import NOTICES, Scope, prefix_in, tenant_of

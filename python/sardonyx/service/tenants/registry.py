@@ -9,10 +9,11 @@ from functools import cached_property
 
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
+from sardonyx.service.quotas import Quotas, within
 from sardonyx.service.settings import RequestLimits, ServiceSettings
 from sardonyx.service.tenants.buffers import Buffers
-from sardonyx.service.tenants.quotas import Quotas, Throttle, within
 from sardonyx.service.tenants.strikes import Strikes
+from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store
 from sardonyx.store.matching import Select

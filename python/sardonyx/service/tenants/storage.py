@@ -9,8 +9,9 @@ from typing import Any
 
 from sardonyx.errors import QuotaError
 from sardonyx.model import DeadLetter
-from sardonyx.service.tenants.quotas import Quotas, Throttle, exceeded
+from sardonyx.service.quotas import Quotas, exceeded
 from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.store.contents import Copies, copies_of, share_results, store_once
 from sardonyx.store.documents import LONGEST_MESSAGE
 from sardonyx.store.notifications import Row

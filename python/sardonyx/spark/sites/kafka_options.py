@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.routing.kafka.clients import LOG
+from sardonyx.kafka.clients import LOG
 
 __all__ = ["java_options"]
 

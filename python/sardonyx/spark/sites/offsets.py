@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from sardonyx.routing.kafka.clients import Consumer, TopicPartition
+from sardonyx.kafka.clients import Consumer, TopicPartition
 from sardonyx.routing.kafka.outbox import committed
 
 __all__ = ["GroupOffsets"]

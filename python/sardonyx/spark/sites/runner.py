@@ -27,11 +27,12 @@ from pyspark.sql import DataFrame
 from sardonyx.broker import Broker
 from sardonyx.errors import SettingsError
 from sardonyx.generations import pin, unpin
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.model import DeadLetter, Notification
 from sardonyx.routing import Record, Router
-from sardonyx.routing.kafka import SiteSettings, clients, shard_status
+from sardonyx.routing.kafka import SiteSettings, shard_status
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch, recreated_error
-from sardonyx.routing.kafka.clients import KafkaError, KafkaException, TopicPartition
 from sardonyx.routing.kafka.control import Control
 from sardonyx.routing.kafka.dispatcher import Dispatcher
 from sardonyx.routing.kafka.ledger import Ledger, document_offsets

@@ -10,8 +10,8 @@ from itertools import accumulate, chain, groupby
 from pyspark.sql import SparkSession
 
 from sardonyx.broker import Broker
+from sardonyx.kafka.records import Received, Record
 from sardonyx.routing.kafka import SiteSettings
-from sardonyx.routing.records import Received, Record
 from sardonyx.routing.shards import Match
 from sardonyx.spark.sites.indexes import LatestIndex
 from sardonyx.spark.sites.task import match_saved

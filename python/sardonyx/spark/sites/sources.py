@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.routing.kafka import SiteSettings, clients
+from sardonyx.kafka import clients
+from sardonyx.kafka.clients import KafkaError, KafkaException
+from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.catalog import Catalog
-from sardonyx.routing.kafka.clients import KafkaError, KafkaException
 from sardonyx.spark.sites.kafka_options import java_options
 
 __all__ = ["Input", "find_inputs", "read_stream"]

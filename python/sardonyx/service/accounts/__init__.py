@@ -1,0 +1,1 @@
+"""What the operator and each tenant can do with the service, under their own ids and quotas."""

@@ -1,0 +1,476 @@
+"""`Account`: the service as one tenant has it. Routes and pages use nothing else to reach stored data."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any, Protocol
+
+from sardonyx.broker import Broker
+from sardonyx.errors import (
+    DocumentError,
+    InvalidFieldError,
+    QuotaError,
+    SardonyxError,
+    SettingsError,
+    UnknownSubscriptionError,
+    from_core,
+)
+from sardonyx.explanation import Explanation
+from sardonyx.model import DeadLetter, Document, Subscription
+from sardonyx.profiles import Profile
+from sardonyx.reports import RegisterReport
+from sardonyx.service.accounts import backtesting, retries
+from sardonyx.service.accounts.imports import with_options
+from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.sender import Channels
+from sardonyx.service.delivery.dispatcher import Dispatcher
+from sardonyx.service.delivery.log import Log
+from sardonyx.service.intake.intake import Intake
+from sardonyx.service.publishing.recipients import DraftRecipient
+from sardonyx.service.publishing.references import UNSTORED, References
+from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.quotas import exceeded
+from sardonyx.service.settings import ServiceSettings, StreamSettings
+from sardonyx.service.tenants import admission
+from sardonyx.service.tenants.buffers import Buffer
+from sardonyx.service.tenants.keys import Keys
+from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.service.tenants.sizes import too_long_to_explain
+from sardonyx.store import Delivery as Wishes
+from sardonyx.store import Store
+from sardonyx.store.keys import Key
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.maintenance import retention
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import Backtest, Published, Registered, SourceState
+from sardonyx.store.reference_data.admission import NO_AREA
+from sardonyx.store.scope import NOTICES
+from sardonyx.store.subscriptions import Registration, RegistrationPolicy
+from sardonyx.store.tenants import Holdings
+from sardonyx.subscriptions import read
+from sardonyx.subscriptions.lookups import has_lookup
+from sardonyx.subscriptions.tabular import Defaults, row_of
+
+__all__ = ["Account", "ForbiddenStreamError", "Host"]
+
+_PART_ROWS = 5_000
+"""Subscriptions of an import that are written at a time; documents are published in between."""
+
+
+class ForbiddenStreamError(InvalidFieldError):
+    """A tenant tries to publish to a stream that is not among its `publish_streams`."""
+
+
+class Host(Protocol):
+    """What accounts share of their `Service`. It works with stored ids, and checks no rights."""
+
+    settings: ServiceSettings
+    clock: Clock
+    store: Store
+    population: LiveSubscriptions
+    intake: Intake
+    tenants: Tenants
+    tenant_joins: TenantJoins
+    keys: Keys
+    log: Log
+    delivery: Dispatcher
+    channels: Channels
+    changing_endpoints: dict[str, asyncio.Lock]
+    open_streams: int
+
+    async def accept(self, documents: Sequence[Document]) -> list[Published]:
+        """Publish documents."""
+
+    def account_of(self, stored_id: str) -> Account:
+        """The account that a subscription or endpoint belongs to."""
+
+    def refresh(self) -> None:
+        """Match with the subscriptions as they are now."""
+
+    def catch_up(self) -> None:
+        """Match the documents that wait for delayed subscriptions."""
+
+
+class Account(Queries):
+    """Takes and returns ids as its tenant writes them, and sees nothing of other tenants. Thread-safe.
+
+    `Service.account` returns a tenant's. The service itself is the operator's account: it has no quotas, and sees
+    everything under its stored id, such as `@acme:big`. A tenant's costly operations raise `QuotaError` while its CPU
+    time is used up.
+    """
+
+    def __init__(self, service: Host, owner: Owner) -> None:
+        super().__init__(service.store, owner.budget(), owner.scope)
+        self.service, self.owner = service, owner
+        self.settings, self.clock = service.settings, service.clock
+        self.tenant_id, self.quotas, self.throttle = owner.tenant_id, owner.quotas, owner.throttle
+
+    @property
+    def streams(self) -> Mapping[str, StreamSettings]:
+        """The configured streams; for a tenant, the shared ones that it may read."""
+        tenant = self.scope.tenant
+        return (
+            self.settings.streams if tenant is None else {each: self.settings.stream(each) for each in tenant.streams}
+        )
+
+    @property
+    def references(self) -> References:
+        """Resolves updates and cancellations, in the streams that it may read."""
+        streams = self.service.population.streams
+        return References(
+            streams if self.scope.tenant is None else streams._replace(profile=self.profile), Lookup(self.store)
+        )
+
+    @property
+    def buffer(self) -> Buffer:
+        """Bounds the notifications that its responses hold in memory."""
+        return self.service.tenants.buffers_of(self.scope.prefix).responses
+
+    def metered(self) -> AbstractContextManager[None]:
+        """Charge a tenant for this thread's CPU time in the block. Raises `QuotaError` while it is used up."""
+        return nullcontext() if self.throttle is None else self.throttle.metered()
+
+    def profile(self, stream: str | None) -> Profile | None:
+        """The format of a stream, if it has one."""
+        is_visible = self.scope.tenant is None or stream in self.scope.tenant.streams
+        return self.service.population.profile(stream) if is_visible else None
+
+    def subscription_count(self) -> int:
+        """How many subscriptions a tenant has; for the operator, how many are matched at once."""
+        if self.scope.tenant is None:
+            return self.service.population.count + self.service.tenant_joins.subscriptions
+        return Holdings(self.store).subscriptions(self.scope.prefix)
+
+    def require_publishing(self, stream: str | None) -> None:
+        """Raise `InvalidFieldError` unless it may publish to a stream."""
+        tenant = self.scope.tenant
+        if tenant is not None and stream not in tenant.publish_streams:
+            own = ", ".join(map(repr, tenant.publish_streams)) or "none"
+            raise ForbiddenStreamError(f"you may not publish to the stream {stream!r}; you may to: {own}")
+        if stream == NOTICES or self.service.tenants.owner_of(stream).tenant_id is not None:
+            raise InvalidFieldError(f"only the service publishes to the stream {stream!r}; choose another name")
+
+    async def publish(self, document: Document) -> Published:
+        """Store a document, match it and log its notifications, in one transaction.
+
+        When the answer comes, all of it is on the disk. A document that cannot be read is refused, not raised. Raises
+        `OSError` when the disk is nearly full, and `InvalidFieldError` for a stream that is not open to it.
+        """
+        (published,) = await self.publish_many([document])
+        return published
+
+    async def publish_many(self, documents: Sequence[Document]) -> list[Published]:
+        """As `publish`, for several documents in one transaction."""
+        for stream in {document.stream for document in documents}:
+            self.require_publishing(stream)
+        published = await self.service.accept(documents)
+        return published if self.scope.tenant is None else list(map(self._own, published))
+
+    def _own(self, published: Published) -> Published:
+        """Without other tenants' subscriptions. The dead letter of a refused document is the operator's."""
+        scope = self.scope
+        ids = tuple(scope.shown(name) for name in published.subscriptions if name.startswith(scope.prefix))
+        letters = (each for each in published.undecided if (each.subscription_id or "").startswith(scope.prefix))
+        return replace(published, subscriptions=ids, undecided=tuple(map(scope.record, letters)), dead_letter=None)
+
+    async def replay(self, dead_letter: int) -> Published | None:
+        """Publish the document of a dead letter again, or match its undecided subscription again.
+
+        None if the letter is about neither. If it succeeds, the letter is gone. Raises `InvalidFieldError` if the
+        subscription is a join, suspended or removed.
+        """
+        known = await asyncio.to_thread(self.dead_letter_payload, dead_letter)
+        if known is None:
+            published = await asyncio.to_thread(self._retry, dead_letter)
+            self.service.log.look()
+            return published
+        name, stream, payload = known
+        # A name that the store cannot hold is not kept.
+        name = name or hashlib.blake2b(payload, digest_size=16).hexdigest()
+        again = await asyncio.to_thread(self.service.intake.again, Document(name, payload, stream))
+        published = await self.publish(again)
+        if published.refused is None:
+            await asyncio.to_thread(self.discard, dead_letter)
+        return published
+
+    def _retry(self, dead_letter: int) -> Published | None:
+        with self.metered():
+            return retries.retry(
+                self, self.owner, self.references.streams, dead_letter, self.service.population.broker.generation
+            )
+
+    def discard(self, dead_letter: int) -> bool:
+        """Delete a dead letter; False if there is none."""
+        if is_known := self.dead_letter(dead_letter) is not None:
+            retention.delete_dead_letter(self.store, dead_letter)
+        return is_known
+
+    def complete(self, subscription: Subscription) -> Subscription:
+        """A subscription with a tenant's only stream, and the prefixes of its stream's profile, if it brings none.
+
+        Raises `QuotaError` if a tenant may not have it compiled, because of its size.
+        """
+        if subscription.stream is None and self._default_stream is not None:
+            subscription = replace(subscription, stream=self._default_stream)
+        profile = self.profile(subscription.stream)
+        if profile is not None and subscription.namespaces is None:
+            subscription = replace(subscription, namespaces=profile.prefixes(subscription.language))
+        if (screen := self._screen()) is not None and (error := screen.refusal(row_of(subscription))) is not None:
+            raise error
+        return subscription
+
+    def _screen(self) -> admission.Screen | None:
+        return None if self.quotas is None else admission.Screen(Holdings(self.store), self.scope, self.quotas)
+
+    @property
+    def _default_stream(self) -> str | None:
+        tenant = self.scope.tenant
+        return tenant.streams[0] if tenant is not None and len(tenant.streams) == 1 else None
+
+    def register(
+        self,
+        subscription: Subscription,
+        wishes: Wishes | None = None,
+        delay: timedelta | None = None,
+        *,
+        may_publish: bool = True,
+    ) -> Registered:
+        """Register a subscription, or replace the one of its id; documents published from now on are matched with it.
+
+        That ends a suspension. Raises `SubscriptionError` with line and column, and `QuotaError`. Warns of a filter
+        that no stored document matches. A join with `PUBLISH` is refused unless `may_publish`, and always if it names
+        the stream `notices`.
+        """
+        with self.metered():
+            return self._register(self.complete(subscription), wishes, delay, may_publish)
+
+    def _register(
+        self, subscription: Subscription, wishes: Wishes | None, delay: timedelta | None, may_publish: bool
+    ) -> Registered:
+        service, name = self.service, subscription.subscription_id
+        known = self.subscription(name)
+        if known is not None and known.is_the_same(subscription, wishes or Wishes(), delay):
+            return Registered(name, service.population.index.version, is_new=False)
+        if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
+            raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
+        if known is not None and known.delay_seconds is not None and delay is None:
+            service.catch_up()  # or the next publisher would wait for that
+        report = self._registration(wishes, delay, may_publish).run([subscription])
+        for letter in report.refused:
+            raise _error(self._hinted(letter, subscription))
+        service.tenants.strikes.forgive(self.scope.stored(name))
+        service.refresh()
+        warnings = [*report.warnings]
+        if known is not None and known.suspended_at is not None:
+            since = f"{known.suspended_at:%Y-%m-%d %H:%M} UTC"
+            state = ", and the join starts empty" if subscription.language == "xscl" else ""
+            state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
+            warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
+        if self.scope.tenant is None:  # these tell of all subscriptions in the index
+            warnings = [*dict.fromkeys((*warnings, *service.population.cautions(name)))]
+        warnings += service.population.update_database()
+        warnings += service.population.undecidable(self.scope.stored(name), self.scope)
+        area = None if wishes is None else wishes.area
+        warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
+        if (
+            delay is not None
+            or subscription.language == "xscl"
+            or has_lookup(subscription.query, subscription.language)
+        ):
+            warnings += service.intake.deferred_warnings(subscription, self.streams)
+        return Registered(name, report.generation, known is None, tuple(warnings))
+
+    def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
+        """Say where a prefix comes from that only subscriptions of some stream know."""
+        streams = [name for name, stream in self.streams.items() if stream.profile is not None]
+        if letter.kind != "unbound_prefix" or not streams or self.profile(subscription.stream) is not None:
+            return letter
+        known = " or ".join(map(repr, streams))
+        return replace(
+            letter, message=f"{letter.message}; set `stream` to {known}, whose profile has some, or `namespaces`"
+        )
+
+    def register_many(
+        self,
+        subscriptions: Any,
+        wishes: Wishes | None = None,
+        delay: timedelta | None = None,
+        defaults: Defaults | None = None,
+        *,
+        max_refused: int | None = None,
+        may_publish: bool = True,
+    ) -> RegisterReport:
+        """Register many subscriptions, from everything that `Broker.register_many` takes; publishing goes on meanwhile.
+
+        Those that are refused are in the report, and stop nothing, unless they are more than `max_refused`: that
+        raises `SubscriptionFileError` before anything is written. Rows of files may have every field of a PUT.
+        `may_publish` is that of `register`.
+        """
+        with self.metered():
+            if isinstance(subscriptions, str | os.PathLike):
+                subscriptions = with_options(read(subscriptions, defaults, for_service=True))
+            registration = self._registration(wishes, delay, may_publish)
+            report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
+        self.service.tenants.strikes.forgive_all(self.scope.prefix)
+        self.service.refresh()
+        population = self.service.population
+        lag = population.update_database()
+        undecidable = population.undecidable(None, self.scope)
+        return replace(report, warnings=(*report.warnings, *lag, *undecidable))
+
+    def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
+        def publish_refusal(stream: str) -> str | None:
+            is_tenants = self.tenant_id is None and self.service.tenants.owner_of(stream).tenant_id is not None
+            if stream == NOTICES or is_tenants:
+                return f"only the service publishes to the stream {stream!r}; choose another name"
+            return None if may_publish else f"PUBLISH {stream} needs an API key that also has the scope 'publish'"
+
+        policy = RegistrationPolicy(
+            lambda: Broker(self.settings.broker).index,
+            checks_references=True,
+            row_options=True,
+            check_area=read_area,
+            publish_refusal=publish_refusal,
+            stream_warning=self._stream_warning,
+            has_parts=any(profile.document.part for profile in map(self.profile, self.streams) if profile),
+            namespaces={name: profile.prefixes for name in self.streams if (profile := self.profile(name))},
+            scope=self.scope,
+            default_stream=self._default_stream,
+            admit=partial(admission.refusals, self.settings, self.scope),
+            screen=self._screen(),
+            measure=admission.measure,
+            lookups=self.store.lookups,
+        )
+        return Registration(self.store, policy, wishes, delay)
+
+    def _stream_warning(self, stream: str | None, has_area: bool) -> str | None:
+        owner = self.service.tenants.owner_of(stream)
+        is_checked = self.scope.tenant is not None or owner.tenant_id is not None  # admission refuses a wrong name
+        return self.service.intake.stream_warning(stream and self.scope.shown(stream), has_area, is_checked)
+
+    def unregister(self, subscription_id: str) -> None:
+        """Remove a subscription. Raises `UnknownSubscriptionError`."""
+        name = self.scope.stored(subscription_id)
+        if self.store.unregister(name):
+            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
+        self.service.keys.forget(name)
+        self.service.tenants.strikes.forgive(name)
+        self.service.refresh()
+        self.service.population.update_database()
+
+    def explain(
+        self, subscription: Subscription | str, document: Document | int, *, area: str | None = None
+    ) -> Explanation:
+        """Why a document does or does not satisfy a subscription; nothing changes.
+
+        `subscription` is the id of a registered one, whose area counts too, or a draft, for which `area` is GeoJSON.
+        `document` is the number of a stored one or any. Raises `SubscriptionError`, `DocumentError` and `QuotaError`.
+        """
+        number, by_log = document if isinstance(document, int) else UNSTORED, False
+        if isinstance(document, int):
+            stored = self.document(document)
+            if stored is None:
+                raise DocumentError(f"there is no document number {document}")
+            document = Document(
+                stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at
+            )
+        elif document.stream is None:
+            document = replace(document, stream=self._default_stream)
+        if isinstance(subscription, str):
+            known = self.subscription(subscription)
+            if known is None:
+                raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription)
+            subscription, area = known.subscription, known.area
+            by_log = known.delay_seconds is None  # the log lacks what still waits
+        subscription = self.complete(subscription)
+        if (refusal := self.explanation_refusal(subscription)) is not None:
+            raise refusal
+        with self.metered():
+            said = backtesting.alone(self, subscription, self.owner.budget(len(document.payload or b""))).explain(
+                document
+            )
+            return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+
+    def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:
+        """Why a tenant may not have a subscription explained, if it may not."""
+        return None if self.quotas is None else too_long_to_explain(subscription.query, self.quotas)
+
+    def recipient(self, draft: Subscription, area: str | None, by_log: bool = False) -> DraftRecipient:
+        """Applies areas and references to one subscription, as publishing does. Raises `SubscriptionError`."""
+        if area is not None and has_lookup(draft.query, draft.language):
+            raise InvalidFieldError(NO_AREA)
+        stored = replace(draft, subscription_id=self.scope.stored(draft.subscription_id))
+        budget = self.service.tenants.budget
+        return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), budget, by_log)
+
+    def backtest(
+        self, draft: Subscription, *, documents: int = 1000, area: str | None = None, payloads: bool = True
+    ) -> Backtest:
+        """Which of the newest stored documents a draft would have matched, within `settings.limits`.
+
+        With `payloads` the matches in the result have their bytes. Raises `SubscriptionError`.
+        """
+        draft = self.complete(draft)
+        with self.metered():
+            select = self.recipient(draft, area).select
+            found = backtesting.backtest(self, self.settings.limits, draft, documents, select)
+        if payloads:
+            return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
+        return found
+
+    def sources(self) -> list[SourceState]:
+        """All feeds and folders that were read, with the times of their last poll, also if that was not stored."""
+        states = super().sources()
+        for at, each in enumerate(states):
+            if times := self.service.intake.quiet_polls.get((each.source_id, each.stream)):
+                states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
+        return states
+
+    def api_keys(self, after: int = 0, limit: int | None = None) -> list[Key]:
+        """Its valid API keys, oldest first, after the number `after`; for the operator also those of tenants."""
+        keys = self.service.keys
+        if self.tenant_id is None:
+            return keys.all(after, limit)
+        return [self.scope.record(key) for key in keys.of_tenant(self.tenant_id) if key.number > after][:limit]
+
+    def make_key(
+        self, name: str, scopes: Iterable[str], expires_at: datetime | None = None, tenant: str | None = None
+    ) -> str:
+        """Create an API key and return its secret; only the operator may name another `tenant`.
+
+        Raises `SettingsError` and `QuotaError`.
+        """
+        owner = self.service.tenants.get(tenant or self.tenant_id)
+        if owner is None or self.tenant_id not in (None, owner.tenant_id):
+            raise SettingsError(f"there is no tenant {tenant!r}")
+        most = None if owner.quotas is None else owner.quotas.keys
+        return self.service.keys.make(name, scopes, expires_at, tenant=owner.tenant_id, most=most)
+
+    def make_feed_key(self, subscription_id: str) -> str:
+        """Create a key that reads one subscription's feed. Raises `UnknownSubscriptionError` and `QuotaError`."""
+        if self.subscription(subscription_id) is None:
+            raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
+        name, most = self.scope.stored(subscription_id), None if self.quotas is None else self.quotas.keys
+        return self.service.keys.make(
+            f"feed of {subscription_id}", ["read"], None, name, tenant=self.tenant_id, most=most
+        )
+
+    def revoke_key(self, number: int) -> bool:
+        """Revoke an API key, and the browser sessions that began with it; False if there is none."""
+        keys = self.service.keys
+        is_own = self.tenant_id is None or any(key.number == number for key in keys.of_tenant(self.tenant_id))
+        return is_own and keys.remove(number)
+
+
+def _error(letter: DeadLetter) -> SardonyxError:
+    said = {"message": letter.message, "subscription_id": letter.subscription_id}
+    return from_core(letter.kind, {**said, "line": letter.line, "column": letter.column, "offset": letter.offset})

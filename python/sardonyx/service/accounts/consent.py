@@ -1,0 +1,117 @@
+"""A recipient's consent: confirmation requests with their rate limits, confirming, and unsubscribing."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import secrets
+from datetime import timedelta
+from typing import Any
+
+from sardonyx.errors import SettingsError
+from sardonyx.service.accounts.account import Host
+from sardonyx.service.connectors.apprise.channel import Channel
+from sardonyx.service.connectors.apprise.sender import ChannelSender
+from sardonyx.service.connectors.webhook.transport import Answer, Message
+from sardonyx.service.problems import Problem
+from sardonyx.store.delivery import confirmations, endpoints
+from sardonyx.store.scope import tenant_of
+
+__all__ = ["check_rate", "confirm", "new_token", "request", "to_confirm", "to_unsubscribe", "unsubscribe"]
+
+_VALID = timedelta(days=7)
+"""How long a link confirms, and an unanswered request counts against its recipient's limits."""
+_PER_TENANT, _IN_ALL = 3, 10
+"""Unanswered requests to one recipient."""
+
+
+def new_token() -> str:
+    """A secret for a link; hexadecimal, since chats take `_` for markup."""
+    return secrets.token_hex(16)
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def _mailbox(recipient: str) -> str:
+    """The same for the usual spellings of one mailbox.
+
+    >>> _mailbox("A.na+storms@Example.org") == _mailbox("ana@example.org")
+    True
+    """
+    local, at, domain = recipient.lower().lstrip("+").partition("@")
+    return _digest(local.partition("+")[0].replace(".", "").replace("-", "") + at + domain)
+
+
+def check_rate(service: Host, channel: Channel, tenant: str | None, recipient: str) -> None:
+    """Raise a `Problem` of status 429 if no further confirmation may be requested of a recipient."""
+    now, store, mailbox = service.clock.now(), service.store, _mailbox(recipient)
+    reason = None
+    if (
+        confirmations.count(store, now - _VALID, mailbox=mailbox, tenant=tenant or "") >= _PER_TENANT
+        or confirmations.count(store, now - _VALID, mailbox=mailbox) >= _IN_ALL
+    ):
+        reason = f"this recipient has too many unanswered confirmation requests; each counts for {_VALID.days} days"
+    elif tenant is not None:
+        most = channel.settings.confirmations_per_day
+        if confirmations.count(store, now - timedelta(days=1), tenant=tenant, channel=channel.name) >= most:
+            reason = f"{most} confirmation requests of the last 24 hours are unanswered (confirmations_per_day)"
+    if reason is not None:
+        raise Problem(429, "too_many_confirmations", reason, {"Retry-After": "86400"})
+
+
+async def request(service: Host, endpoint_id: str) -> Answer:
+    """Ask an endpoint's recipient to confirm, and record the attempt. Raises `SettingsError`, and as `check_rate`."""
+    token, store = new_token(), service.store
+
+    def reserve() -> Any:
+        row = next(iter(endpoints.load(store, endpoint_id=endpoint_id)), None)
+        if row is None or row.confirmation in (None, "confirmed"):
+            raise SettingsError("this endpoint needs no confirmation")
+        tenant, now = tenant_of(endpoint_id), service.clock.now()
+        check_rate(service, service.channels.get(row.channel, tenant), tenant, row.recipient)
+        confirmations.add(
+            store, now - _VALID, token_hash=_digest(token), unsubscribe_token=row.unsubscribe_token,
+            tenant=tenant or "", channel=row.channel, mailbox=_mailbox(row.recipient), requested_at=now,
+        )  # fmt: skip
+        return row
+
+    # It counts before it is sent, so neither concurrent nor aborted requests exceed the limits.
+    async with service.channels.reserving:
+        row = await asyncio.to_thread(reserve)
+    answer, is_unsent = await ChannelSender(service.channels, service.clock, row).ask(token, _VALID.days)
+    if answer.is_taken:
+        await asyncio.to_thread(confirmations.mark_sent, store, row.unsubscribe_token)
+    elif is_unsent:
+        await asyncio.to_thread(confirmations.withdraw, store, _digest(token))
+    await service.delivery.record(endpoint_id, Message("", b"", 0, 0), answer)
+    return answer
+
+
+def to_confirm(service: Host, token: str) -> Any | None:
+    """The row of the endpoint that a confirmation link is for; None if it is unknown, used or expired."""
+    return confirmations.endpoint_of(service.store, _digest(token), service.clock.now() - _VALID)
+
+
+def to_unsubscribe(service: Host, token: str) -> Any | None:
+    """The row of the endpoint that an unsubscribe link is for; None if it is gone or has another recipient."""
+    return next(iter(endpoints.load(service.store, unsubscribe_token=token)), None)
+
+
+async def confirm(service: Host, endpoint: Any) -> None:
+    """Begin to deliver to an endpoint, given as its row, with what has waited for it."""
+    await _answer(service, endpoint, "confirmed")
+
+
+async def unsubscribe(service: Host, endpoint: Any) -> None:
+    """Deliver nothing to an endpoint, given as its row, until its recipient confirms again."""
+    if endpoint.confirmation != "unsubscribed":
+        await _answer(service, endpoint, "unsubscribed")
+
+
+async def _answer(service: Host, endpoint: Any, confirmation: str) -> None:
+    await service.delivery.change(
+        endpoint.endpoint_id, confirmations.answer, unsubscribe_token=endpoint.unsubscribe_token,
+        confirmation=confirmation, mailbox=_mailbox(endpoint.recipient),
+    )  # fmt: skip

@@ -1,0 +1,71 @@
+"""Matches a subscription again with a stored document on which it was undecided."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from sardonyx.errors import InvalidFieldError
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.accounts.backtesting import alone
+from sardonyx.service.areas.parts import PartSelector
+from sardonyx.service.areas.selection import Areas
+from sardonyx.service.publishing.recipients import Recipients
+from sardonyx.service.publishing.references import References, Streams
+from sardonyx.service.tenants.registry import Owner
+from sardonyx.service.tenants.storage import no_room, row_bytes
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.notifications import resolving
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import Published
+from sardonyx.store.sizes import size_of
+
+__all__ = ["retry"]
+
+
+def retry(queries: Queries, owner: Owner, streams: Streams, number: int, generation: int) -> Published | None:
+    """Decide the pair of a dead letter by the current query and reference data, alone on the owner's budget.
+
+    None if the letter is about no such pair. If it is decided, the letter is deleted and a match is notified, once;
+    so are the updates and cancellations that came since. Otherwise the result is `refused`.
+    Raises `InvalidFieldError`.
+    """
+    letter = queries.dead_letter(number)
+    stored = queries.document(letter.document or 0) if letter is not None and letter.can_retry else None
+    if letter is None or stored is None:
+        return None
+    name = str(letter.subscription_id)
+    known = queries.subscription(name)
+    if known is None:
+        raise InvalidFieldError("it has been removed; discard the dead letter", subscription_id=name)
+    if known.suspended_at is not None:
+        raise InvalidFieldError("it is suspended; register it again first", subscription_id=name)
+    if known.subscription.language == "xscl":
+        raise InvalidFieldError("a join cannot be retried, since its state has moved on", subscription_id=name)
+    document = Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
+    found = alone(queries, known.subscription, owner.budget(stored.size)).match([document])
+    published = Published(stored.document_id, stored.stream, generation, stored.number)
+    if found.letters:
+        return replace(published, refused=found.letters[0], dead_letter=number)
+    result = found.results[document.document_id].get(name)
+    row = (stored.number, stored.document_id, queries.scope.stored(name), result, None)
+    if found.ids[document.document_id] and owner.throttle is not None and owner.quotas is not None:
+        size = row_bytes(row) + size_of(result)
+        if not owner.throttle.try_store(size):
+            refused = DeadLetter("quota", no_room(size, owner.quotas).message, document_id=stored.document_id)
+            return replace(published, refused=refused, dead_letter=number)
+    subscription = replace(known.subscription, subscription_id=queries.scope.stored(name))
+    areas, stored_id = Areas(), subscription.subscription_id
+    areas.update({stored_id: known.area})
+    selector = PartSelector({stored_id: subscription}.get, lambda _, size: owner.budget(size))
+    recipients = Recipients(References(streams, Lookup(queries.store)), areas, selector)
+    is_recipient = bool(found.ids[document.document_id]) and stored_id in recipients.select(document, [stored_id])
+    for (undecided,) in recipients.undecided.values():
+        return replace(published, refused=replace(undecided, subscription_id=name), dead_letter=number)
+    with resolving(queries.store, number) as connection:
+        if connection is None or not is_recipient:
+            return published
+        lookup = Lookup(connection)
+        if stored_id not in lookup.recipients(stored.number):
+            lookup.notify([row])
+            recipients.forward(lookup)
+    return replace(published, subscriptions=(name,))

@@ -1,0 +1,1 @@
+"""Feeds, and other URLs that are polled, as sources."""

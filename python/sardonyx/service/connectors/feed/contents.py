@@ -1,0 +1,143 @@
+"""What a response holds for a stream: a feed, an archive, an envelope or one document. The bytes decide."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+from urllib.parse import urljoin
+
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.charsets import apply_charset
+from sardonyx.inputs.containers import container_format
+from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.feeds import Entry, read_feed
+from sardonyx.inputs.feeds.html_text import advertised_feed, is_html
+from sardonyx.model import Document
+from sardonyx.profiles import Profile
+from sardonyx.service.connectors.feed.fetching import FetchError, Response
+from sardonyx.service.intake.deduplication import document_of, documents_of, fingerprint
+from sardonyx.service.service import Service
+from sardonyx.service.settings import SourceSettings
+from sardonyx.settings import Limits
+
+__all__ = ["Contents", "ContentsReader"]
+
+_UNPACKED_DOCUMENTS = 2
+"""An archive is held in memory, so it may unpack to this many times `Limits.document_bytes`."""
+
+
+@dataclass(slots=True)
+class Contents:
+    """Entries and documents by fingerprint, in the order of the response."""
+
+    entries: dict[str, tuple[Entry, Profile]] = field(default_factory=dict)
+    documents: dict[str, Document] = field(default_factory=dict)
+    is_document: bool = False
+    """Whether the response is itself the one document."""
+    repairs: set[str] = field(default_factory=set)
+    errors: list[str] = field(default_factory=list)
+    """Why parts of an archive could not be unpacked."""
+
+
+class ContentsReader:
+    """Reads the responses of one source. Its methods block."""
+
+    def __init__(self, service: Service, stream: str, source: SourceSettings) -> None:
+        self._service = service
+        self._stream = stream
+        self._source = source
+        profile = service.profile(stream)
+        self.linked_format = profile.name if profile is not None and profile.feed is None else None
+        """The profile of the documents that entries carry or link to; None if entries are the documents."""
+        limits = service.settings.broker.limits
+        unpacked = min(limits.unpacked_bytes, _UNPACKED_DOCUMENTS * limits.document_bytes)
+        self._files = FileReader(limits=limits.model_copy(update={"unpacked_bytes": unpacked}))
+        # The configured limits apply to each entry, when it is published.
+        self._feed_limits = Limits(document_bytes=max(limits.document_bytes, Limits().document_bytes))
+
+    def of_source(self, response: Response, name: str) -> Contents:
+        """What the source's own URL gave. Raises `FetchError`, `DocumentError`."""
+        try:
+            contents = self._read(response, name, may_be_feed=True)
+        except DocumentError as error:
+            if is_html(response.payload) and b"<?xml" not in response.payload[1:4096]:
+                raise _web_page(response) from error
+            raise
+        if contents.is_document and _is_served_as_page(response):
+            raise _web_page(response)
+        return contents
+
+    def of_link(self, response: Response, name: str) -> list[Document]:
+        """What an entry's link gave. Raises `FetchError`, `DocumentError`."""
+        is_json = response.payload[:256].lstrip().startswith((b"{", b"["))
+        if is_json or _is_served_as_page(response):
+            raise FetchError(
+                f"{name} is {'JSON' if is_json else 'HTML'}, and not a document of the format {self.linked_format}; "
+                "for the entries themselves give the stream the profile rss or atom"
+            )
+        contents = self._read(response, name, may_be_feed=False)
+        if contents.errors:
+            raise DocumentError(contents.errors[0])
+        return list(contents.documents.values())
+
+    def _read(self, response: Response, name: str, *, may_be_feed: bool) -> Contents:
+        contents = Contents()
+
+        def add(payload: bytes, suffix: str, content_type: str | None = None) -> None:
+            if may_be_feed and self._add_feed(contents, payload, response.url, content_type):
+                return
+            decoded = apply_charset(payload, content_type)
+            documents = documents_of(self._service, self._stream, decoded, name + suffix)
+            contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
+            for each in documents:
+                contents.documents[fingerprint(payload if contents.is_document else each.payload or b"")] = each
+
+        if container_format(response.payload[:512]) is None:
+            add(response.payload, "", response.headers.get("Content-Type"))
+            return contents
+        for member in self._files.items(response.payload, name):
+            try:
+                if isinstance(member.payload, DocumentError):
+                    raise member.payload
+                add(member.payload, member.suffix)
+            except DocumentError as error:
+                if not member.suffix:
+                    raise
+                if isinstance(member.payload, bytes):
+                    # Publishing it makes a dead letter, with the reason.
+                    broken = document_of(member.payload, None, name + member.suffix, self._stream)
+                    contents.documents[fingerprint(member.payload)] = broken
+                else:
+                    contents.errors.append(f"{name}{member.suffix}: {error}")
+        return contents
+
+    def _add_feed(self, contents: Contents, payload: bytes, url: str, content_type: str | None) -> bool:
+        """Whether the payload is a feed."""
+        source = self._source
+        try:
+            feed = read_feed(
+                payload, url=url, content_type=content_type, repair=source.repair, limits=self._feed_limits
+            )
+        except DocumentError:
+            if self.linked_format is None:
+                raise
+            return False  # the profile decides: an envelope may have several roots
+        if feed is None:
+            return False
+        profile = Profile.load(feed.format)
+        for entry in feed.entries(ignore_counters=source.ignore_counters):
+            contents.entries.setdefault(entry.fingerprint, (entry, profile))
+        contents.repairs.update(feed.repairs)
+        return True
+
+
+def _is_served_as_page(response: Response) -> bool:
+    """XHTML that is served as XML is a document like any other."""
+    return response.headers.get("Content-Type", "").lower().startswith("text/html") and is_html(response.payload)
+
+
+def _web_page(response: Response) -> FetchError:
+    with suppress(ValueError):
+        if link := advertised_feed(response.payload):
+            return FetchError(f"{response.url} is a web page; its feed is {urljoin(response.url, link)}")
+    return FetchError(f"{response.url} is a web page, not a feed")

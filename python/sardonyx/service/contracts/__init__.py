@@ -1,0 +1,1 @@
+"""What a connector implements, and what the service promises it."""

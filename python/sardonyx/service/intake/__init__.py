@@ -1,0 +1,1 @@
+"""From a payload and its origin to documents with their final ids."""

@@ -1,0 +1,149 @@
+"""What monitoring asks: counters, and at each look the state of the store."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from functools import cache
+
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
+from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from sardonyx.broker import Broker
+from sardonyx.service.connectors.webhook.transport import Answer
+from sardonyx.service.delivery.stalls import Stalls
+from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.reading.queries import MANY, Queries
+from sardonyx.store.records import Published
+
+__all__ = ["Metrics"]
+
+_SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+_log = logging.getLogger("sardonyx")
+
+
+class Metrics:
+    """The metrics of one service, in the format of Prometheus. No label has a value for each subscription."""
+
+    def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker], stalls: Stalls) -> None:
+        self._streams = set(streams)
+        self.registry = CollectorRegistry()
+        self._state = _State(queries, broker, stalls)
+        self.registry.register(self._state)
+        documents = Counter(
+            "sardonyx_documents", "Published documents, by outcome.", ["stream", "outcome"], registry=self.registry
+        )
+        unrecognised = Counter(
+            "sardonyx_documents_unrecognised",
+            "Accepted documents that their stream's profile does not recognise.",
+            ["stream"],
+            registry=self.registry,
+        )
+        # Looking up labels costs more than counting.
+        self._documents, self._unrecognised = cache(documents.labels), cache(unrecognised.labels)
+        self._notifications = Counter("sardonyx_notifications", "Notifications created.", registry=self.registry)
+        self._attempts = Counter(
+            "sardonyx_delivery_attempts", "Delivery attempts, by outcome.", ["outcome"], registry=self.registry
+        )
+        self._delivery = Histogram(
+            "sardonyx_delivery_seconds", "Response time of endpoints.", buckets=_SECONDS, registry=self.registry
+        )
+        self.publishing = Histogram(
+            "sardonyx_publish_seconds", "Time to match and commit a batch of documents.", buckets=_SECONDS,
+            registry=self.registry,
+        )  # fmt: skip
+
+    def gauge(self, name: str, description: str, read: Callable[[], float], *, reads_store: bool = False) -> None:
+        """Add a gauge that is read at each scrape; one that `reads_store` is left out while that does not answer."""
+        if reads_store:
+            self._state.store_gauges.append((name, description, read))
+        else:
+            Gauge(name, description, registry=self.registry).set_function(read)
+
+    def published(self, published: Iterable[Published]) -> None:
+        """Count documents that were published."""
+        groups: dict[tuple[str, str], list[Published]] = {}
+        for each in published:
+            stream = each.stream if each.stream in self._streams else "other"
+            outcome = "duplicate" if each.is_duplicate else "accepted" if each.refused is None else each.refused.kind
+            groups.setdefault((stream, outcome), []).append(each)
+        for (stream, outcome), group in groups.items():
+            self._documents(stream, outcome).inc(len(group))
+            if outcome == "accepted":
+                self._notifications.inc(sum(len(each.subscriptions) for each in group))
+                self._unrecognised(stream).inc(sum(each.warning is not None for each in group))
+
+    def answered(self, answer: Answer) -> None:
+        """Count a request to an endpoint."""
+        outcome = (
+            "arrived" if answer.is_taken else "no answer" if answer.status is None else f"{answer.status // 100}xx"
+        )
+        self._attempts.labels(outcome).inc()
+        self._delivery.observe(answer.duration.total_seconds())
+
+    def text(self) -> bytes:
+        """All of them."""
+        return generate_latest(self.registry)
+
+
+class _State(Collector):
+    """What the store and the index say when somebody looks."""
+
+    def __init__(self, queries: Queries, broker: Callable[[], Broker], stalls: Stalls) -> None:
+        self._queries, self._broker, self._stalls = queries, broker, stalls
+        self.store_gauges: list[tuple[str, str, Callable[[], float]]] = []
+
+    def collect(self) -> Iterator[Metric]:
+        """The state as it is."""
+        stats = self._broker().stats()
+        stuck, stored = self._stalls.reason() is not None, []
+        # The scrape that reports a store's failure must neither wait for that store nor fail with it.
+        if not stuck:
+            try:
+                stored = list(self._of_store())
+            except (*DATABASE_ERRORS, OSError) as error:
+                _log.warning("the metrics of the store are left out: %s", getattr(error, "orig", error))
+        for name, text, value in (
+            ("sardonyx_subscriptions", "Active subscriptions.", stats["subscriptions"]),
+            ("sardonyx_index_bytes", "Size of the index.", stats["index_bytes"]),
+            ("sardonyx_index_generation", "The generation of the index.", self._broker().generation),
+            ("sardonyx_delivery_stuck", "1 while delivery is stuck on the store.", stuck),
+            ("sardonyx_store_up", "1 if the store gave its metrics for this scrape.", bool(stored)),
+        ):
+            yield GaugeMetricFamily(name, text, value)
+        yield from stored
+
+    def _of_store(self) -> Iterator[Metric]:
+        totals = self._queries.delivery_totals()
+        sources = self._queries.sources()
+        reached = {each.source_id: each.succeeded_at for each in sources}
+        for name, text, value in (
+            *((name, text, read()) for name, text, read in self.store_gauges),
+            (
+                "sardonyx_notifications_waiting",
+                f"Pending notifications, counted up to {MANY:,} per endpoint.",
+                totals.waiting,
+            ),
+            ("sardonyx_endpoints_failing", "Endpoints whose deliveries fail.", totals.failing),
+            ("sardonyx_endpoints_paused", "Paused endpoints.", totals.paused),
+        ):
+            yield GaugeMetricFamily(name, text, value)
+        letters = GaugeMetricFamily("sardonyx_dead_letters", f"The newest {MANY:,} dead letters.", labels=["kind"])
+        for cause in self._queries.causes():
+            letters.add_metric([cause.kind], cause.count)
+        yield letters
+        success = GaugeMetricFamily(
+            "sardonyx_source_last_success_timestamp_seconds",
+            "When a source was last read successfully.",
+            labels=["source"],
+        )
+        for source, moment in reached.items():
+            success.add_metric([source], 0 if moment is None else moment.timestamp())
+        yield success
+        repaired = GaugeMetricFamily(
+            "sardonyx_source_repaired", "1 for each kind of repair that a feed needs.", labels=["source", "kind"]
+        )
+        for labels in sorted({(each.source_id, kind) for each in sources for kind in (each.repairs or "").split()}):
+            repaired.add_metric(labels, 1)
+        yield repaired

@@ -1,0 +1,8 @@
+"""From documents to notifications in the log: group commit, matching, recipients and joins."""
+
+import typing
+
+from sardonyx.compat.names import old_names
+
+if not typing.TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = old_names(__name__)

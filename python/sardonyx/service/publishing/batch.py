@@ -1,0 +1,93 @@
+"""`Batch`: the steps that profiles add to one publish transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+
+from sardonyx.model import Document
+from sardonyx.service.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
+from sardonyx.service.publishing.recipients import Recipients
+from sardonyx.service.publishing.references import References
+from sardonyx.store.documents import runs
+from sardonyx.store.lookup import Found
+from sardonyx.store.matching import Matches
+from sardonyx.store.publishing import Transaction
+from sardonyx.store.records import Published
+
+__all__ = ["Batch"]
+
+
+class Batch:
+    """Documents, read with their profiles before the transaction begins."""
+
+    def __init__(self, documents: Sequence[Document], profile_of: ProfileOf) -> None:
+        self._profile_of = profile_of
+        self._documents = [incoming(each, profile_of(each.stream)) for each in documents]
+
+    def publish(
+        self,
+        transaction: Transaction,
+        match: Callable[[Sequence[Document]], Matches],
+        references: References,
+        recipients: Recipients,
+    ) -> list[Published]:
+        """Publish them, each after those that it refers to; the results are in the original order."""
+        if not any(isinstance(each, Incoming) for each in self._documents):
+            return [each for run in runs(self._documents) for each in transaction.publish(run, match)]
+        lookup, order = references.lookup, causal_order(self._documents)
+        documents = disambiguate([self._documents[position] for position in order], self._profile_of, lookup)
+        published: list[Published] = []
+        for run in _independent_runs(documents):
+            results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
+            for position, each in enumerate(results):
+                if letters := recipients.undecided.get((each.stream, each.document_id)):
+                    results[position] = replace(each, undecided=(*each.undecided, *letters))
+            published += self._finish(run, results, references)
+            recipients.forward()
+        return [each for _, each in sorted(zip(order, published, strict=True))]
+
+    def _finish(self, run: Sequence[Document], results: list[Published], references: References) -> list[Published]:
+        """Flag unrecognised documents, and let references find the new ones."""
+        followed = set(filter(references.are_followed, {each.stream for each in run}))
+        new = []
+        for position, (document, result) in enumerate(zip(run, results, strict=True)):
+            if not isinstance(document, Incoming) or document.facts is None or result.number is None:
+                continue
+            if not document.facts.is_recognised and (profile := self._profile_of(document.stream)):
+                results[position] = replace(result, warning=profile.mismatch(document.payload or b""))
+            if document.stream in followed and not result.is_duplicate:
+                new.append(Found(result.number, document))
+                references.warn_if_cut(document)
+        references.record(new)
+        return results
+
+
+def _independent_runs(documents: Sequence[Document]) -> Iterator[list[Document]]:
+    """As `runs`; no document refers to an earlier one of its run, whose alias would not be written yet."""
+    start = 0
+    stated: set[str | None] = set()
+    for position, document in enumerate(documents):
+        if isinstance(document, Incoming) and document.facts is not None:
+            if any(name in stated for _, name, _ in document.facts.references):
+                yield from runs(documents[start:position])
+                start, stated = position, set()
+            stated.add(document.facts.document_id)
+    yield from runs(documents[start:])
+
+
+def _with_envelope_results(matches: Matches, documents: Sequence[Document]) -> Matches:
+    """Let what a transformation made of an envelope replace what it made of the document inside."""
+    made = {
+        (document.document_id, name): result
+        for document in documents
+        if isinstance(document, Incoming)
+        for name, result in document.envelope_matches.items()
+        if result is not None
+    }
+    for (document_id, name), result in made.items():
+        matches.results.setdefault(document_id, {})[name] = result
+    if made:
+        complete = matches.notifications
+        matches.notifications = [each for each in complete if (each.document_id, each.subscription_id) not in made]
+    return matches

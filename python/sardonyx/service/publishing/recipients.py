@@ -1,0 +1,276 @@
+"""Who is notified of a document: matches in its area, and the recipients of the documents that it refers to."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from itertools import chain
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SardonyxError
+from sardonyx.model import DeadLetter, Document, Subscription
+from sardonyx.service.areas.parts import PartSelector
+from sardonyx.service.areas.selection import Areas, DocumentArea, select
+from sardonyx.service.publishing.identity import Incoming, causal_order, incoming
+from sardonyx.service.publishing.references import UNSTORED, References
+from sardonyx.settings import BrokerSettings
+from sardonyx.store.lookup import Found, Lookup, StatedId
+from sardonyx.store.notifications import Row
+from sardonyx.store.reference_data.alone import Alone
+from sardonyx.store.waiting import Delayed
+
+__all__ = ["DraftRecipient", "Recipients"]
+
+
+def _in_area(
+    references: References,
+    document: Document,
+    number: int | None,
+    ids: Sequence[str],
+    areas: Areas,
+    selector: PartSelector,
+) -> tuple[Sequence[str], list[DeadLetter]]:
+    """The subscriptions whose area a document touches, and the dead letters of those that are undecided."""
+    profile = references.streams.profile(document.stream) if areas.shapes else None
+    undecided: list[DeadLetter] = []
+    if profile is None:
+        return ids, undecided
+
+    def warn(remark: str) -> None:
+        if number is None:  # only backtests and `explain` give a number
+            advice = "check the settings `geocodes` and `geocode_properties`" if "`geocodes`" in remark else ""
+            references.streams.warn(document, "area", remark, advice)
+
+    def locate() -> DocumentArea:
+        area = references.area(profile, document, number)
+        if area.unresolved:
+            warn(area.unresolved)
+        return area
+
+    def report(letter: DeadLetter) -> None:
+        if letter.subscription_id is None:
+            warn(letter.message)
+        else:
+            undecided.append(letter)
+
+    return select(document, profile, ids, areas, selector, locate, report=report), undecided
+
+
+class Recipients:
+    """Selects the recipients of one batch of documents, in order, among the subscriptions that `selector` finds."""
+
+    def __init__(self, references: References, areas: Areas, selector: PartSelector) -> None:
+        self._references, self._areas, self._selector, self._find = references, areas, selector, selector.find
+        self._unwritten: dict[tuple[str | None, str], Sequence[str]] = {}
+        self._selected: dict[tuple[str | None, str], list[StatedId]] = {}
+        self.undecided: dict[tuple[str | None, str], list[DeadLetter]] = {}
+        """By stream and document id, the dead letters that `forward` has yet to write."""
+
+    def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
+        """The subscriptions to notify of a stored document."""
+        references = self._references
+        if isinstance(document, Incoming) and document.envelope_matches:
+            matched = [*matched, *filter(self._find, sorted(document.envelope_matches.keys() - matched))]
+        ids, letters = self._in_area(document, matched)
+        if references.are_followed(document.stream):
+            document = incoming(document, references.streams.profile(document.stream))
+            stated, referenced = references.stated_ids(document)
+            parents = references.of(document) if referenced else []
+            for earlier in parents:
+                ids = [*ids, *self._followers(self._notified(earlier).difference(ids), document, set(matched))]
+            if parents and (elsewhere := set(matched).difference(ids)):
+                # A transformation may have had no result for an update in between.
+                former = set[str]().union(*map(self._notified, references.ancestors(parents)))
+                ids = [*ids, *self._followers(filter(self._is_transformation, elsewhere & former), document, elsewhere)]
+            if ids:
+                self._unwritten[document.stream, document.document_id] = ids
+                self._selected[document.stream, document.document_id] = stated
+        notified = set(ids) if letters else set()
+        if letters := [each for each in letters if each.subscription_id not in notified]:
+            self.undecided[document.stream, document.document_id] = letters
+        return ids
+
+    def _notified(self, found: Found) -> set[str]:
+        unwritten = self._unwritten.get((found.document.stream, found.document.document_id), ())
+        return {*self._references.lookup.recipients(found.number), *unwritten}
+
+    def _is_transformation(self, name: str) -> bool:
+        return (subscription := self._find(name)) is not None and subscription.language == "xquery"
+
+    def _in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
+        """A delayed subscription that was changed or removed since the document came counts as it was then."""
+        former = document.former if isinstance(document, Delayed) else {}
+        current = [name for name in matched if name not in former] if former else matched
+        ids, letters = _in_area(self._references, document, None, current, self._areas, self._selector)
+        if not former:
+            return ids, letters
+        areas = Areas()
+        areas.update({name: each.area for name, each in former.items()})
+        selector = replace(self._selector, find=lambda name: former[name].subscription, broker=None)
+        others, more = _in_area(self._references, document, None, list(former), areas, selector)
+        return [*ids, *others], letters + more
+
+    def forward(self, lookup: Lookup | None = None, up_to: int = UNSTORED) -> None:
+        """Once the selected notifications are written, add the updates and cancellations that overtook their alert.
+
+        It also writes the dead letters of `undecided`.
+        `lookup` is that of the transaction that wrote them. Documents past the number `up_to` are yet to be selected.
+        """
+        selected, self._selected = self._selected, {}
+        self._unwritten.clear()
+        lookup = lookup or self._references.lookup
+        for (stream, name), letters in self.undecided.items():
+            lookup.add_letters(lookup.by_ids(stream, [name])[name].number, letters)
+        self.undecided = {}
+        referenced = lookup.referenced(each for stated in selected.values() for each in stated)
+        pending = [
+            found
+            for (stream, name), stated in selected.items()
+            if referenced.intersection(stated)
+            for found in lookup.by_ids(stream, [name]).values()
+        ]
+        if pending:
+            lookup.notify(self._missed(pending, lookup, up_to))
+
+    def _missed(self, pending: list[Found], lookup: Lookup, up_to: int) -> list[Row]:
+        """The notifications that the recipients of some documents lack of their successors, in causal order."""
+        references = self._references
+        notified = cache(lambda number: set(lookup.recipients(number)))
+        documents: dict[int, Document] = {}
+        rows: dict[int, list[Row]] = {}
+        while pending:
+            found = pending.pop()
+            for number, document in (each for each in references.successors(found) if each.number <= up_to):
+                others = notified(found.number) - notified(number)
+                results = self._results(others, document)
+                if new := self._followers(others, document, results):
+                    notified(number).update(new)
+                    documents[number] = incoming(document, references.streams.profile(document.stream))
+                    own = rows.setdefault(number, [])
+                    own += [(number, document.document_id, name, results.get(name), None) for name in new]
+                    pending.append(Found(number, document))
+        numbers = sorted(rows)
+        return [row for at in causal_order([documents[each] for each in numbers]) for row in rows[numbers[at]]]
+
+    def _results(self, names: Iterable[str], document: Document) -> dict[str, str]:
+        transformations = [each for each in map(self._find, names) if each and each.language == "xquery"]
+        if not transformations:
+            return {}
+        broker = Broker(self._references.streams.settings.broker)
+        broker.register_many(transformations, stored=True)
+        return broker.match_batch([document]).results()[0]
+
+    def _followers(self, names: Iterable[str], document: Document, matched: Container[str]) -> list[str]:
+        followers: list[str] = []
+        left_out: list[str] = []
+        for name in sorted(names):
+            subscription = self._find(name)
+            if _can_follow(self._references, subscription, document, matched.__contains__):
+                followers.append(name)
+            elif subscription is not None and subscription.language == "xquery":
+                left_out.append(name)
+        if left_out:
+            remark = (
+                "it updates or cancels a message, and does not reach the transformations that got that message but "
+                f"have no result for this one: {len(left_out):,}, such as {left_out[0]!r}"
+            )
+            self._references.streams.warn(document, "results", remark, "set `follow_without_result` to send it to them")
+        return followers
+
+
+def _can_follow(
+    references: References, subscription: Subscription | None, document: Document, has_result: Callable[[str], bool]
+) -> bool:
+    if subscription is None or subscription.language == "xscl" or subscription.stream not in (None, document.stream):
+        return False
+    # The receivers of a transformation rely on `result`.
+    return (
+        subscription.language != "xquery"
+        or references.streams.settings.stream(document.stream).follow_without_result
+        or has_result(subscription.subscription_id)
+    )
+
+
+class DraftRecipient:
+    """The same decision for one subscription, had it always been registered. For one thread.
+
+    `area` is GeoJSON. `alone` makes this subscription ready to match; it is called at most once. With
+    `by_log` the notification log says which earlier documents it received. `budget` is that of a `PartSelector`.
+    """
+
+    def __init__(
+        self,
+        references: References,
+        draft: Subscription,
+        area: str | None,
+        alone: Callable[[], Alone],
+        budget: Callable[[str, int], BrokerSettings],
+        by_log: bool = False,
+    ) -> None:
+        self._selector = PartSelector(lambda _: draft, budget)
+        self.undecided: DeadLetter | None = None
+        """Why the last call of `is_in_area` could not tell, if so."""
+        self._references, self._draft = references, draft
+        self._alone, self._by_log = cache(alone), by_log
+        self.has_area = area is not None
+        self._areas = Areas()
+        self._areas.update({draft.subscription_id: area})
+        self._received: dict[int, bool] = {}
+
+    def select(self, document: Document, matched: Sequence[str]) -> Sequence[str]:
+        """For a backtest, in which the id of a document is its number."""
+        number = int(document.document_id)
+        is_notified = (matched and self.is_in_area(document, number)) or self.followed(document, number)
+        return [self._draft.subscription_id] if is_notified else []
+
+    def is_in_area(self, document: Document, number: int) -> bool:
+        """Whether the parts of a document that it selects may touch its area."""
+        ids = [self._draft.subscription_id]
+        told, undecided = _in_area(self._references, document, number, ids, self._areas, self._selector)
+        self.undecided = undecided[0] if undecided else None
+        return bool(told)
+
+    def followed(self, document: Document, number: int) -> Found | None:
+        """A referenced document that it receives, if there is one."""
+        name, recipients = self._draft.subscription_id, self._references.lookup.recipients
+        parents = self._referenced(Found(number, document))
+        # A transformation may have had no result for an update in between.
+        for each in chain(parents, self._references.ancestors(parents) if self._draft.language == "xquery" else ()):
+            if name in recipients(each.number) if self._by_log else self._would_receive(each):
+                return each
+        return None
+
+    def _referenced(self, found: Found) -> list[Found]:
+        """The documents from which it would follow to this one."""
+        references, (number, document) = self._references, found
+        if not references.are_followed(document.stream):
+            return []
+        document = incoming(document, references.streams.profile(document.stream))
+        named = [*references.of(document, number), *references.late(document, number)]
+        return named if named and _can_follow(references, self._draft, document, lambda _: self._matches(found)) else []
+
+    def _would_receive(self, start: Found) -> bool:
+        # Not recursive, since chains can be long.
+        reached_from: dict[int, int | None] = {start.number: None}
+        pending = [start]
+        while pending:
+            found = pending.pop()
+            known = self._received.get(found.number)
+            if known or (known is None and self._matches(found) and self.is_in_area(found.document, found.number)):
+                number: int | None = found.number
+                while number is not None:
+                    self._received[number], number = True, reached_from[number]
+                return True
+            for each in self._referenced(found) if known is None else ():
+                if each.number not in reached_from:
+                    reached_from[each.number] = found.number
+                    pending.append(each)
+        self._received |= dict.fromkeys(reached_from, False)
+        return False
+
+    def _matches(self, found: Found) -> bool:
+        with suppress(SardonyxError):  # undecided, so not notified
+            return any(self._alone().match([found.document]).ids.values())
+        return False

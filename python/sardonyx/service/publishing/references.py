@@ -1,0 +1,210 @@
+"""`References`: the earlier documents that an update or cancellation names, and the area that it inherits."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property, lru_cache, partial
+from typing import NamedTuple
+
+from sardonyx.errors import DocumentError
+from sardonyx.model import Document
+from sardonyx.profiles import Facts, Profile
+from sardonyx.service.areas.geocodes import Geocodes
+from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
+from sardonyx.service.publishing.identity import Incoming, ProfileOf, facts_of
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store.documents import as_bytes
+from sardonyx.store.lookup import Found, Lookup, StatedId
+
+__all__ = ["UNSTORED", "References", "Streams"]
+
+_logger = logging.getLogger("sardonyx")
+
+UNSTORED = 2**62
+"""The number of a document that is not stored: it comes after all others."""
+_REFERENCES = 1000
+"""References of one document that are followed, the last ones; also ancestors that are searched for an area."""
+_ANCESTORS = 100
+"""Earlier messages that are searched for transformations that have skipped an update."""
+
+
+class Streams(NamedTuple):
+    """The configuration of all streams, loaded."""
+
+    settings: ServiceSettings
+    profile: ProfileOf
+    geocodes: Mapping[str | None, Geocodes]
+    warnings: Counter[tuple[str | None, str]]
+    """By stream and topic, how often `warn` was called."""
+
+    @classmethod
+    def load(cls, settings: ServiceSettings, profile: ProfileOf) -> Streams:
+        """Read the geocode tables. Raises `SettingsError`."""
+        streams = settings.streams.items()
+        return cls(
+            settings,
+            profile,
+            {name: Geocodes(each.geocodes, each.geocode_properties) for name, each in streams if each.geocodes},
+            Counter(),
+        )
+
+    def warn(self, document: Document, topic: str, remark: str, advice: str = "") -> None:
+        """Log the 1st, 2nd, 4th, 8th and so on of a stream's remarks on a topic."""
+        self.warnings[document.stream, topic] += 1
+        if (total := self.warnings[document.stream, topic]).bit_count() == 1:
+            message = "; ".join(filter(None, (" ".join(remark[:300].split()), advice)))
+            _logger.warning("%r in %r: %s (%d so far)", document.document_id, document.stream, message, total)
+
+
+def _read_messages(streams: Streams, stream: str | None, payload: bytes) -> list[Facts]:
+    with suppress(DocumentError):
+        if profile := streams.profile(stream):
+            contents = profile.unwrap(payload, streams.settings.broker.limits)
+            return [profile.facts(each, brief=True) for each in contents or [payload]]
+    return []
+
+
+class References:
+    """Resolves references within a stream. Thread-safe if its lookup is.
+
+    Where the `number` of a document is None, it is looked up by its id. An envelope that is stored whole stands for
+    every message in it.
+    """
+
+    def __init__(self, streams: Streams, lookup: Lookup) -> None:
+        self.streams, self.lookup = streams, lookup
+        self._followed: set[str | None] = set()
+
+    @cached_property
+    def _read_messages(self) -> Callable[[str | None, bytes], list[Facts]]:
+        """Many references may lead to one large envelope."""
+        return lru_cache(2)(partial(_read_messages, self.streams))
+
+    def of(self, document: Document, number: int | None = None) -> list[Found]:
+        """The documents that it updates or cancels, and that were stored before it."""
+        return list({each.number: each for found in self._resolve(document, number) for each in found}.values())
+
+    def ancestors(self, parents: Sequence[Found]) -> Iterator[Found]:
+        """The documents that some documents refer to, directly or not, nearest first."""
+        pending, seen = deque(parents), {each.number for each in parents}
+        while pending and len(seen) <= _ANCESTORS:
+            number, document = pending.popleft()
+            for each in (each for each in self.of(document, number) if each.number not in seen):
+                seen.add(each.number)
+                pending.append(each)
+                yield each
+
+    def late(self, document: Document, number: int) -> list[Found]:
+        """The documents that it updates or cancels, and that arrived after it."""
+        return [
+            each
+            for sender, name in self.stated_ids(document)[1]
+            for each in self.lookup.by_stated_id(document.stream, sender, name, UNSTORED)
+            if each.number > number and self._names_exactly(document, each.document)
+        ]
+
+    def successors(self, found: Found) -> list[Found]:
+        """The stored documents that update or cancel one, whenever they arrived."""
+        return [
+            each
+            for stated in self.stated_ids(found.document)[0]
+            for each in self.lookup.referring_to(found.document.stream, stated)
+            if (each.number != found.number and self._names_exactly(each.document, found.document))
+            or (each.number > found.number and found.number in dict(self.of(each.document, each.number)))
+        ]
+
+    def stated_ids(self, document: Document) -> tuple[list[StatedId], list[StatedId]]:
+        """The ids that a document states, at least one, and those that it refers to."""
+        messages = self._messages(document)
+        if len(messages) == 1 and not messages[0].references:
+            return [(messages[0].sender, messages[0].document_id or "")], []
+        stated = [(own.sender, own.document_id or "") for own in messages] or [(None, "")]
+        return stated, [each[:2] for own in messages for each in own.references][-_REFERENCES:]
+
+    def warn_if_cut(self, document: Document) -> None:
+        """Log that a new document has more references than are followed."""
+        if (count := sum(len(each.references) for each in self._messages(document))) > _REFERENCES:
+            remark = f"only the last {_REFERENCES:,} of its {count:,} references are followed"
+            self.streams.warn(document, "references", remark)
+
+    def record(self, documents: Iterable[Found]) -> None:
+        """Index stored documents by the ids that they state and refer to."""
+        self.lookup.add_aliases({number: self.stated_ids(document) for number, document in documents})
+
+    def area(self, profile: Profile, document: Document, number: int | None = None) -> DocumentArea:
+        """The area of a document, or that of the documents that it refers to. Raises `DocumentError`."""
+        geocodes = self.streams.geocodes.get(document.stream)
+        own = document_area(profile, document.payload or b"", geocodes)
+        if any(part.shape is not None for part in own.parts) or not self._inherits(profile, document):
+            return own
+        parts: list[Part] = []
+        seen: set[int] = set()
+        pending = list(self._resolve(document, number))
+        while pending:
+            found = pending.pop()
+            if not found or len(seen) > _REFERENCES:
+                remark = "it refers to a document of unknown area, and counts as everywhere"
+                return DocumentArea(own.parts, (remark,), remark)
+            for at, earlier in (each for each in found if each.number not in seen):
+                seen.add(at)
+                if self._inherits(profile, earlier):
+                    pending += self._resolve(earlier, at)
+                else:
+                    parts += document_area(profile, earlier.payload or b"", geocodes).parts
+        whole = Part(union([part.shape for part in parts]))
+        return DocumentArea((whole,), ("it has the area of the documents that it refers to",))
+
+    def are_followed(self, stream: str | None) -> bool:
+        """Whether references count in a stream."""
+        if stream not in self._followed:
+            profile = self.streams.profile(stream)
+            if profile and profile.document.references and self.streams.settings.stream(stream).follow_references:
+                self._followed.add(stream)
+        return stream in self._followed
+
+    def _facts(self, document: Document) -> Facts | None:
+        return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None
+
+    def _messages(self, document: Document) -> list[Facts]:
+        """The facts of a document, or of each one in an envelope."""
+        if not self.are_followed(document.stream):
+            return []
+        if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
+            return [document.facts]
+        return self._read_messages(document.stream, bytes(as_bytes(document.payload)))
+
+    def _names_exactly(self, document: Document, other: Document) -> bool:
+        """The time must agree too: a cancellation does not apply to a later alert that reuses the id."""
+        theirs = set(self._messages(other))
+        # A message that both envelopes carry has reached the recipients of either.
+        named = {(*each, own.status) for own in set(self._messages(document)) - theirs for each in own.references}
+        return any((its.sender, its.document_id, its.timestamp, its.status) in named for its in theirs if its.timestamp)
+
+    def _inherits(self, profile: Profile, document: Document) -> bool:
+        facts = self._facts(document)
+        if facts is None or not facts.references:
+            return False
+        blocks = [block for region in profile.regions(document.payload or b"") for block in region.blocks]
+        # An update may widen the area in words alone; a cancellation cannot.
+        return not any(block.shapes or block.geocodes or not facts.is_cancellation for block in blocks)
+
+    def _resolve(self, document: Document, number: int | None) -> Iterator[list[Found]]:
+        """For each reference the documents that it may mean."""
+        named = [(*each, own.status) for own in self._messages(document) for each in own.references]
+        if not named:
+            return
+        if number is None:
+            stored = self.lookup.by_ids(document.stream, [document.document_id])
+            number = next((each.number for each in stored.values()), UNSTORED)
+        for sender, name, sent, status in dict.fromkeys(named[-_REFERENCES:]):
+            candidates = [
+                (each, facts.timestamp)
+                for each in self.lookup.by_stated_id(document.stream, sender, name, number)
+                for facts in self._messages(each.document)
+                if (facts.sender, facts.document_id, facts.status) == (sender, name, status)
+            ]
+            # The time only chooses among namesakes: a wrong one must not lose a cancellation.
+            yield [each for each, time in candidates if time == sent] or [each for each, _ in candidates]

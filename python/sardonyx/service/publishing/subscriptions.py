@@ -1,0 +1,136 @@
+"""`LiveSubscriptions`: what documents are matched with at this moment, and who of those that match is told."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import cache
+
+import pyarrow as pa
+
+from sardonyx.broker import Broker
+from sardonyx.errors import UnknownSubscriptionError
+from sardonyx.model import Subscription
+from sardonyx.profiles import Profile
+from sardonyx.service.areas.selection import Areas
+from sardonyx.service.publishing.references import Streams
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.store import SavedIndex, Store
+from sardonyx.store.db.database import installation_lags, undecidable_in_database
+from sardonyx.store.reference_data.following import StoredLookups
+from sardonyx.store.scope import Scope
+from sardonyx.subscriptions.cautions import caution
+
+__all__ = ["LiveSubscriptions"]
+
+_log = logging.getLogger("sardonyx")
+
+_UPDATE_SECONDS = 2.0
+"""How long a request waits for a lock to update in-database matching."""
+
+
+class LiveSubscriptions:
+    """The subscriptions of a store in memory, with their areas; kept current by `refresh`."""
+
+    def __init__(self, store: Store, settings: ServiceSettings) -> None:
+        self.areas = Areas()
+        self.index = SavedIndex(
+            store, settings.data / "index", settings.broker, on_areas=self._update_areas, skips_lookups=True
+        )
+        store.declare(settings.lookups)
+        store.lookups.check()
+        self.with_lookups = StoredLookups(store, store.lookups, settings.broker)
+        """The filters that use look-ups; `broker` has all others."""
+        self.with_lookups.refresh()
+        self.broker.notification_ids = store.notification_ids
+        self._store = store
+        self._settings = settings
+        self._updating = threading.Lock()
+        self._saved = self.index.version
+        self._profile = cache(Profile.load)
+        for stream in settings.streams.values():
+            if stream.profile is not None:
+                # A wrong name is told at the start.
+                self._profile(stream.profile)
+        self.streams = Streams.load(settings, self.profile)
+
+    @property
+    def count(self) -> int:
+        """How many are matched at once."""
+        return len(self.broker) + len(self.with_lookups)
+
+    @property
+    def broker(self) -> Broker:
+        """The broker that matches."""
+        return self.index.broker
+
+    def profile(self, stream: str | None) -> Profile | None:
+        """The format of a stream, if it has one."""
+        name = self._settings.stream(stream).profile
+        return None if name is None else self._profile(name)
+
+    def find(self, subscription_id: str) -> Subscription | None:
+        """A subscription; None for one with a delay, which is not in memory. Look-ups in it are translated."""
+        for broker in (self.broker, self.with_lookups.broker):
+            with suppress(UnknownSubscriptionError):
+                return broker[subscription_id]
+        return None
+
+    def refresh(self) -> None:
+        """Apply what changed in the store."""
+        self.with_lookups.refresh(self.index.refresh)
+
+    def follow(self) -> None:
+        """Apply what other processes changed."""
+        if (version := self._store.version) != self.index.version or self.with_lookups.is_behind(version):
+            self.refresh()
+        if installation_lags(self._store):
+            with self._updating:
+                self._update_database()
+
+    def update_database(self) -> tuple[str, ...]:
+        """Apply a change to in-database matching before it is acknowledged; returns a warning if that has to wait.
+
+        The change is stored already, so a failure is not raised: `follow` retries, and its errors are logged.
+        """
+        try:
+            if not installation_lags(self._store):
+                return ()
+            if not self._updating.acquire(timeout=_UPDATE_SECONDS):
+                raise TimeoutError("another update is running")
+            try:
+                self._update_database(patience=_UPDATE_SECONDS)
+            finally:
+                self._updating.release()
+        except Exception as error:  # noqa: BLE001
+            _log.warning("in-database matching is not up to date yet: %s", error)
+            return ("documents inserted by SQL are not matched with this change yet; the service keeps trying",)
+        return ()
+
+    def cautions(self, subscription_id: str) -> list[str]:
+        """The warnings of a subscription among all others: only here it shows that many of a form are not indexed."""
+        ids, index = pa.array([subscription_id]), self.broker.index
+        return [] if index.never_matching(ids) else [caution(subscription_id, why) for _, why in index.warnings(ids)]
+
+    def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
+        """A warning if in-database matching cannot decide this subscription, or any of a scope."""
+        letters = undecidable_in_database(self._store, subscription_id)
+        letters = [scope.record(each) for each in letters if str(each.subscription_id).startswith(scope.prefix)]
+        more = f" (and {len(letters) - 1:,} more in the store)" if len(letters) > 1 else ""
+        return tuple(f"subscription {each.subscription_id!r}{more}: {each.message}" for each in letters[:1])
+
+    def _update_database(self, patience: float = 3600) -> None:
+        from sardonyx.relational import update  # slow to import, and rarely needed
+
+        update(self._store, patience=patience)
+
+    def save(self) -> None:
+        """Write the index for the next start, if it changed."""
+        if self.index.version != self._saved:
+            self.index.save()
+            self._saved = self.index.version
+
+    def _update_areas(self, areas: Mapping[str, str | None]) -> None:
+        self.areas.update({name: area for name, area in areas.items() if area is not None or name in self.areas.shapes})

@@ -1,0 +1,316 @@
+"""Tenants' joins. Each tenant has a `JoinEngine` of its own.
+
+One shared index of the joins' patterns says which tenants a document concerns, so the others cost nothing.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import islice, product
+
+import pyarrow as pa
+
+from sardonyx.broker import Broker
+from sardonyx.errors import SardonyxError
+from sardonyx.joins.session import Arrived, Reception
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.publishing.join_engine import JoinEngine
+from sardonyx.service.quotas import within
+from sardonyx.service.tenants.admission import Extent
+from sardonyx.service.tenants.registry import Tenants
+from sardonyx.store import Store, join_snapshots
+from sardonyx.store.documents import write_letters
+from sardonyx.store.join_snapshots import Snapshot
+from sardonyx.store.matching import BrokerMatcher, Matches
+from sardonyx.store.reading import history
+from sardonyx.store.scope import prefix_in
+from sardonyx.store.tenants import Holdings, Isolated
+from sardonyx.subscriptions import tabular
+
+__all__ = ["TenantJoins"]
+
+_AT_A_TIME = 32
+"""Documents that a tenant's joins get before one of them can be suspended."""
+_CONVERTED_BYTES = 2**20
+"""Payloads are converted once there are so many bytes: a document is copied for each group that gets it."""
+_REPLAYED = 50
+_GROUP_TENANTS, _GROUP_BYTES = 200, 16 * 2**20
+"""Snapshots in one transaction."""
+_log = logging.getLogger("sardonyx")
+
+
+class TenantJoins:
+    """Its state outlives the process as snapshots in the store, and the documents since.
+
+    What changes or saves state must run where documents are published; the rest is thread-safe.
+    """
+
+    def __init__(self, store: Store, tenants: Tenants) -> None:
+        self._tenants, self._store, settings = tenants, store, tenants.settings
+        self._patterns = Broker(within(settings.broker, settings.quotas))
+        self._match_patterns = BrokerMatcher(self._patterns)
+        self._reception = Reception(settings.broker.joins)
+        self._engines: dict[str, JoinEngine] = {}
+        self._unsaved: set[str] = set()
+        self._unmeasured: set[str] = set()
+        self._uncommitted: set[str] = set()
+        self._covered = self._advanced = history.last_document(self._store)
+        """The last document that the state reflects, and the last that all snapshots are known to."""
+        by_prefix: dict[str, list[Isolated]] = {}
+        for each in Holdings(self._store).isolated():
+            by_prefix.setdefault(prefix_in(each.subscription.subscription_id), []).append(each)
+        for prefix, rows in by_prefix.items():
+            self._update(prefix, rows)
+        self._restore(list(self._engines))
+
+    @property
+    def is_used(self) -> bool:
+        """Whether any tenant has a join."""
+        return bool(self._engines)
+
+    @property
+    def subscriptions(self) -> int:
+        """How many subscriptions are matched here."""
+        return sum(len(each.versions) for each in list(self._engines.values()))
+
+    def state_bytes(self, prefix: str | None = None) -> int:
+        """The size of a tenant's state, or of all tenants', as last measured."""
+        engines = self._engines.values() if prefix is None else [self._engines.get(prefix)]
+        return sum(each.state_bytes for each in list(engines) if each)
+
+    def extents(self, prefix: str) -> Mapping[str, Extent]:
+        """A tenant's running joins, by stored id."""
+        engine = self._engines.get(prefix)
+        return {} if engine is None else engine.extents
+
+    def changed(self, since: int) -> list[str]:
+        """The prefixes of the tenants whose joins may have changed after a version."""
+        found = Holdings(self._store).changed(since)
+        return [prefix for prefix, is_isolated in found.items() if is_isolated or prefix in self._engines]
+
+    def reload(self, prefixes: Collection[str]) -> None:
+        """Apply the stored subscriptions and quotas of some tenants. New joins have met no earlier document."""
+        self._catch_up()
+        started = time.perf_counter()
+        for prefix in prefixes:
+            self._update(prefix, Holdings(self._store).isolated(prefix))
+        self.save(prefixes)
+        # Everybody's documents have waited for this.
+        for throttle in filter(None, (self._tenants.owner_of(prefix).throttle for prefix in prefixes)):
+            throttle.charge((time.perf_counter() - started) / len(prefixes))
+
+    def _catch_up(self) -> None:
+        """A snapshot must cover what other processes have stored, or it could replace a better one of theirs."""
+        self.repair()
+        if (last := history.last_document(self._store)) > self._covered:
+            self._replay(dict.fromkeys(self._engines, self._covered))
+            self._covered = max(self._covered, last)
+
+    def _update(self, prefix: str, rows: Sequence[Isolated]) -> None:
+        owner, former = self._tenants.owner_of(prefix), self._engines.get(prefix)
+        rows = [each for each in rows if not each.is_suspended and owner.scope.tenant is not None]
+        if not any(each.subscription.language == "xscl" for each in rows):
+            if former is not None:
+                self._patterns.unregister(former.patterns)
+                del self._engines[prefix]
+                self._unsaved.add(prefix)
+            return
+        outdated = list(former.patterns) if former else []
+        engine = former if former is not None and former.owner is owner else JoinEngine(owner)
+        if former is not None and engine is not former:
+            # The state moves to the new quotas with the joins that it belongs to.
+            engine.update(
+                [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version],
+                self._report,
+            )
+            engine.load(former.dump())
+        if engine.update(rows, self._report) or engine is not former:
+            self._patterns.unregister(outdated)
+            self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
+            self._engines[prefix] = engine
+            self._unsaved.add(prefix)
+            self._unmeasured.add(prefix)
+
+    def _report(self, letter: DeadLetter) -> None:
+        """Tell the operator in the log, and the tenant by a dead letter."""
+        _log.error("%s", letter)
+        with self._store.writing() as connection:
+            write_letters(connection, [(None, letter)])
+
+    def _register_patterns(self, rows: list[dict[str, object]]) -> None:
+        index = self._patterns.index
+        if refused := index.register(pa.Table.from_pylist(rows, tabular.SCHEMA)):  # larger than a query may be
+            index.register(pa.Table.from_pylist([rows[at] | {"query": "/*"} for at, _, _ in refused], tabular.SCHEMA))
+
+    def _route(self, documents: Sequence[Document]) -> dict[str, list[int]]:
+        """By prefix, the positions of the documents that a tenant's joins may have a use for."""
+        places = {each.document_id: at for at, each in enumerate(documents)}
+        if len(places) < len(documents):  # replayed documents of different streams
+            return self._route([replace(each, document_id=str(at)) for at, each in enumerate(documents)])
+        matches, by_pattern = self._match_patterns(documents), defaultdict[str, list[int]](list)
+        for document_id, names in matches.ids.items():
+            at = places[document_id]
+            for name in names:
+                by_pattern[name].append(at)
+        for letter in matches.letters:
+            if letter.subscription_id:
+                by_pattern[letter.subscription_id].append(places[str(letter.document_id)])
+        sizes, found = [len(each.payload or b"") for each in documents], defaultdict[str, set[int]](set)
+        for name, positions in by_pattern.items():
+            found[prefix := prefix_in(name)].update(positions)
+            self._engines[prefix].patterns[name].matched_bytes += sum(map(sizes.__getitem__, positions))
+        return {prefix: sorted(found[prefix]) for prefix in sorted(found)}
+
+    def _convert(
+        self, documents: Sequence[Document], routes: Mapping[str, Sequence[int]]
+    ) -> Iterator[tuple[list[str], Arrived]]:
+        """The prefixes of tenants that get the same documents, with exactly those.
+
+        Converting to Arrow costs mostly per call, so many tenants' documents are converted together and sliced.
+        """
+        groups: dict[tuple[int, ...], list[str]] = {}
+        for prefix, positions in routes.items():
+            groups.setdefault(tuple(positions), []).append(prefix)
+        now, size = datetime.now(UTC), 0
+        rows: list[Document] = []
+        spans: list[tuple[list[str], int, int]] = []
+        for count, (group, prefixes) in enumerate(groups.items(), 1):
+            spans.append((prefixes, len(rows), len(rows) + len(group)))
+            rows += [documents[at] for at in group]
+            size += sum(len(documents[at].payload or b"") for at in group)
+            if size >= _CONVERTED_BYTES or count == len(groups):
+                arrived = self._reception.receive(rows, now)
+                yield from ((who, arrived.slice(start, end)) for who, start, end in spans)
+                rows, spans, size = [], [], 0
+
+    def publish(self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]) -> Matches:
+        """Join new documents; `commit` or `repair` must follow. `withhold` is that of `FairMatcher`."""
+        found = Matches()
+        if not (self._engines and documents):
+            return found
+        for prefixes, own in self._convert(documents, self._route(documents)):
+            parts = [own.slice(start, start + _AT_A_TIME) for start in range(0, len(own.documents), _AT_A_TIME)]
+            for prefix, part in product(prefixes, parts):
+                self._uncommitted.add(prefix)
+                engine = self._engines[prefix]
+                if (matches := engine.publish(part)) is not None:
+                    engine.mark_earlier(matches, own.documents)
+                    due: dict[str, str] = {}
+                    matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+                    withhold(due)
+                    found.extend(matches)
+        return found
+
+    def withhold(self, subscription_ids: Iterable[str]) -> None:
+        """Stop matching those of some subscriptions that are here, until their tenant's `reload`."""
+        for name in subscription_ids:
+            if (engine := self._engines.get(prefix_in(name))) is not None:
+                engine.withhold(name)
+
+    def _strike(self, engine: JoinEngine, letter: DeadLetter, due: dict[str, str]) -> DeadLetter:
+        """The letter as the tenant's. One that is about no single join has the bare prefix as its subscription."""
+        quota = {"cost_limit": "cost_limit", "state_limit": "join_state_bytes"}.get(letter.kind)
+        if quota is not None:
+            is_named = letter.subscription_id is not None and letter.kind == "cost_limit"
+            names = [str(letter.subscription_id)] if is_named else engine.largest()
+            due |= self._tenants.strikes.add(names, letter.document_id, quota, getattr(engine.owner.quotas, quota))
+            letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
+        return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
+
+    def commit(self, last_document: int) -> None:
+        """The documents up to this number are stored."""
+        self._covered = max(self._covered, last_document)
+        self._unsaved |= self._uncommitted
+        self._unmeasured |= self._uncommitted
+        self._uncommitted = set()
+
+    def repair(self) -> None:
+        """Restore the state of the tenants whose joins have met documents that were not stored after all."""
+        if self._uncommitted:
+            self._restore(self._uncommitted)
+            self._uncommitted = set()
+
+    def _restore(self, prefixes: Collection[str]) -> None:
+        after: dict[str, int] = {}
+        for prefix in prefixes:
+            engine = self._engines[prefix]
+            snapshot = join_snapshots.load(self._store, engine.tenant.tenant_id)
+            engine.clear()
+            if snapshot is None:
+                continue
+            try:
+                engine.load(snapshot.content)
+            except SardonyxError as error:
+                message = f"the joins of the tenant {engine.tenant.tenant_id} start empty: {error}"
+                self._report(DeadLetter(error.kind, message, subscription_id=prefix))
+            else:
+                after[prefix] = snapshot.document
+                self._unsaved.discard(prefix)
+        self._replay(after)
+
+    def _replay(self, after: Mapping[str, int]) -> None:
+        """Let each tenant's joins meet the stored documents after a number; what they found then is in the store."""
+        if not after:
+            return
+        streams = {stream for prefix in after for stream in self._engines[prefix].tenant.streams}
+        stored = history.documents_after(self._store, min(after.values()), streams)
+        while some := list(islice(stored, _REPLAYED)):
+            documents = [document for _, document in some]
+            routes = {
+                prefix: new
+                for prefix, positions in self._route(documents).items()
+                if prefix in after and (new := [at for at in positions if some[at][0] > after[prefix]])
+            }
+            for prefixes, own in self._convert(documents, routes):
+                for prefix in prefixes:
+                    self._engines[prefix].publish(own)
+                    self._unsaved.add(prefix)
+            self._covered = max(self._covered, some[-1][0])
+
+    def unsaved(self) -> list[list[str]]:
+        """The tenants whose snapshot is outdated, in groups that are quick to `save`."""
+        return self._groups(list(self._unsaved))
+
+    def _groups(self, prefixes: Iterable[str]) -> list[list[str]]:
+        groups: list[list[str]] = []
+        size = 0
+        for prefix in prefixes:
+            if not groups or size > _GROUP_BYTES or len(groups[-1]) == _GROUP_TENANTS:
+                groups.append([])
+                size = 0
+            groups[-1].append(prefix)
+            size += self.state_bytes(prefix)
+        return groups
+
+    def save(self, prefixes: Iterable[str]) -> None:
+        """Write the snapshots of some tenants, if they are outdated."""
+        self._catch_up()
+        for group in self._groups(self._unsaved.intersection(prefixes)):
+            engines = {prefix[1:-1]: self._engines.get(prefix) for prefix in group}
+            snapshots = {name: Snapshot(self._covered, each.dump()) if each else None for name, each in engines.items()}
+            join_snapshots.save(self._store, snapshots)
+            self._unsaved.difference_update(group)
+
+    def advance(self) -> None:
+        """Record that unchanged snapshots cover all documents so far, so that a restart replays fewer."""
+        if self._covered > self._advanced and self._engines:
+            stale = [prefix[1:-1] for prefix in self._unsaved | self._uncommitted]
+            join_snapshots.advance(self._store, self._covered, stale)
+            self._advanced = self._covered
+
+    def measure(self) -> dict[str, str]:
+        """Measure the state. If all tenants' together exceeds `broker.joins.state_bytes`, returns whom to suspend."""
+        while self._unmeasured:
+            if (engine := self._engines.get(self._unmeasured.pop())) is not None:
+                engine.measure()
+        limit = self._tenants.settings.broker.joins.state_bytes
+        if self.state_bytes() <= limit:
+            return {}
+        largest = max(list(self._engines.values()), key=lambda each: each.state_bytes)
+        reason = f"the service's memory for joins is full, and yours hold the most ({largest.state_bytes:,} bytes)"
+        return dict.fromkeys(largest.largest(), reason)

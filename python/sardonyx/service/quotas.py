@@ -1,0 +1,89 @@
+"""The quotas of a tenant."""
+
+from __future__ import annotations
+
+import math
+
+from pydantic import Field
+
+from sardonyx.errors import QuotaError
+from sardonyx.settings import BrokerSettings, Settings
+
+__all__ = ["Quotas", "exceeded", "within"]
+
+_MIB = 2**20
+
+
+class Quotas(Settings, frozen=True):
+    """What one tenant may use. The operator's own keys and subscriptions have no quotas."""
+
+    subscriptions: int = Field(default=10_000, ge=0, le=10**9, description="Subscriptions, suspended ones included.")
+    endpoints: int = Field(default=100, ge=0, le=10**9, description="Endpoints.")
+    joins: int = Field(
+        default=100, ge=0, le=10**9, description="Of the subscriptions: joins, and readers of its derived streams."
+    )
+    keys: int = Field(default=100, ge=0, le=10**9, description="API keys, without browser sessions and feed keys.")
+    event_streams: int = Field(default=100, ge=0, le=10**9, description="Concurrent event streams.")
+    requests_per_second: float = Field(
+        default=50, ge=0.001, le=10**9, description="Requests of all its API keys; a burst may use ten seconds' worth."
+    )
+    cpu_seconds_per_minute: float = Field(
+        default=15,
+        ge=0.001,
+        le=10**9,
+        description="CPU time of its registrations, backtests, explanations, retries and over-budget subscriptions.",
+    )
+    cost_limit: int = Field(
+        default=10_000_000,
+        ge=1000,
+        le=10**12,
+        description="`broker.limits.cost_limit` for its subscriptions together. For filters and transformations it "
+        "applies per MiB of a larger document. At least 1,000.",
+    )
+    delay_seconds: float = Field(
+        default=86_400, ge=0, le=10**12, description="The longest delay. Retention may keep all documents that long."
+    )
+    join_window_seconds: float | None = Field(
+        default=7 * 86_400, ge=0, le=10**12, description="The longest window of a join. `null` allows `INF`."
+    )
+    join_state_bytes: int = Field(default=64 * _MIB, ge=1024, le=2**50, description="The state of all its joins.")
+    subscription_bytes: int = Field(
+        default=64 * _MIB,
+        ge=0,
+        le=2**50,
+        description="The size of its subscriptions and endpoints. A query counts 32 times its text, for its compiled "
+        "form. One subscription or draft may take an eighth.",
+    )
+    notification_bytes_per_day: int = Field(
+        default=512 * _MIB,
+        ge=1,
+        le=2**50,
+        description="Stored notifications with their results, and dead letters; a burst may use a day's worth.",
+    )
+    buffered_bytes: int = Field(
+        default=16 * _MIB,
+        ge=1,
+        le=2**50,
+        description="Notifications in memory for its responses and event streams; its endpoints have as much again.",
+    )
+
+
+def exceeded(name: str, limit: float | None, what: str) -> QuotaError:
+    """The error for a quota that is a count or a size."""
+    return QuotaError(f"{what}: quotas.{name} allows {limit:,.0f}")
+
+
+def within(settings: BrokerSettings, quotas: Quotas, document_bytes: int = 0) -> BrokerSettings:
+    """Broker settings with a tenant's budgets, for a document of some size."""
+    most = max(quotas.cost_limit, settings.limits.cost_limit)
+    cost = min(quotas.cost_limit * max(1, math.ceil(document_bytes / _MIB)), most)
+    output = settings.limits.output_bytes * cost // most
+    memory = min(settings.joins.memory_bytes, quotas.join_state_bytes // 16)
+    return settings.model_copy(
+        update={
+            "limits": settings.limits.model_copy(
+                update={"cost_limit": cost, "output_bytes": max(output, min(_MIB, settings.limits.output_bytes))}
+            ),
+            "joins": settings.joins.model_copy(update={"state_bytes": quotas.join_state_bytes, "memory_bytes": memory}),
+        }
+    )
