@@ -12,7 +12,7 @@ import reprlib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import timedelta
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, BeforeValidator, Field, PlainValidator, ValidationError, WrapValidator
 from pydantic_core import PydanticCustomError
@@ -49,6 +49,8 @@ joins, selections, groups and whole plans too.
 """
 
 PREFIX = "SARDONYX_"
+UNQUOTED: Final = "unquoted"
+"""The type of a validation error whose message must not quote the input, since that may hold a secret."""
 _LARGEST = 2**63 - 1
 _LONGEST = timedelta(days=100_000_000)
 """Just below what 64 bits hold in microseconds."""
@@ -130,7 +132,7 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
     __init__.__pydantic_base_init__ = True  # type: ignore[attr-defined]
 
     @classmethod
-    def _complaint(cls, error: ValidationError) -> str:
+    def _complaint(cls, error: ValidationError, *, may_quote: bool = True) -> str:
         faults = error.errors(include_url=False)
         # A setting that is missing may be there under a name that is none.
         fault = next((fault for fault in faults if fault["type"] == "extra_forbidden"), faults[0])
@@ -148,6 +150,8 @@ class Settings(BaseModel, frozen=True, extra="forbid", defer_build=True, json_sc
             return f"{path} is missing"
         needed = fault["msg"].replace("Input should", "it must")
         needed = needed.replace("greater than or equal to", "at least").replace("less than or equal to", "at most")
+        if not may_quote or fault["type"] == UNQUOTED:
+            return f"{path}: {needed}"
         return f"{path} is {reprlib.repr(fault['input'])}; {needed}"
 
     def __hash__(self) -> int:
