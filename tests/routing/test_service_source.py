@@ -109,7 +109,7 @@ def test_offsets_wait_for_the_store_and_a_cut_connection_is_shown_and_heals(
                 raise OSError(errno.ENOSPC, "the disk is full")
 
             with monkeypatch.context() as patched:
-                patched.setattr(service, "accept", full)
+                patched.setattr(service.stages.publishing, "accept", full)
                 admin.create(topic)
                 admin.send(topic, [("o1", "<order/>")])
                 until(lambda: "the disk is full" in error_of(service), "the failure")

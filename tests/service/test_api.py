@@ -187,7 +187,7 @@ def test_keys_allow_what_they_say(client: TestClient) -> None:
 def test_a_full_disk(client: TestClient, service: Service, monkeypatch: Any) -> None:
     """Nothing is published, and the service says so; everything else goes on."""
     assert client.get("/readyz").status_code == 200
-    monkeypatch.setattr(service, "free_bytes", lambda: 1000)
+    monkeypatch.setattr(service.stages.publishing, "free_bytes", lambda: 1000)
     full = put(client, "1", "<a/>")
     assert (full.status_code, full.json()["type"]) == (507, "urn:sardonyx:disk_full")
     assert client.get("/readyz").status_code == 503

@@ -62,13 +62,13 @@ def test_old_documents_are_deleted_faster_than_new_ones_come(tmp_path: Path, mon
 
 def test_a_full_disk_with_room_in_the_store(opened: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     """The file of the store does not become smaller when old documents are deleted; new ones take their place."""
-    monkeypatch.setattr("sardonyx.service.service._ROOM_BYTES", 1_000_000)
+    monkeypatch.setattr("sardonyx.service.publishing.stage._ROOM_BYTES", 1_000_000)
 
     async def run() -> None:
         clock = SimulatedClock()
         async with opened(clock, streams={"s": {"keep_days": 1}}) as service:
             await service.publish_many([Document(str(number), f"<a>{'x' * 200_000}</a>", "s") for number in range(10)])
-            monkeypatch.setattr(service, "free_bytes", lambda: 1000)
+            monkeypatch.setattr(service.stages.publishing, "free_bytes", lambda: 1000)
             with pytest.raises(OSError, match="nearly full"):
                 await service.publish(Document("new", "<a/>", "s"))
             clock.move(timedelta(days=2))

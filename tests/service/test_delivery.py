@@ -365,7 +365,7 @@ def test_what_was_promised_is_delivered(opened: Open, monkeypatch: pytest.Monkey
         async with opened() as service, receiving() as receiver:
             await endpoints.put(service, "e", receiver.url)
             wishes = Delivery(endpoint="e")
-            monkeypatch.setattr(service, "write_batches", None)
+            monkeypatch.setattr(service._maintenance, "write_batches", None)
             for name in ("many-1", "many-2"):
                 await asyncio.to_thread(service.register, Subscription(name, "/a"), wishes)
             await asyncio.to_thread(service.register, Subscription("late", "/a"), wishes, timedelta(microseconds=1))

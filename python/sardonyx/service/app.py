@@ -36,10 +36,10 @@ def create_app(service: Service) -> FastAPI:
         await service.start()
         await asyncio.to_thread(supervisor.retire_others, service)
         tasks: list[asyncio.Task[Any]] = [asyncio.create_task(supervisor.run(service))]
-        if service.site is not None:
+        if service.stages.site is not None:
             from sardonyx.service import site  # needs the extra `kafka`
 
-            tasks.append(asyncio.create_task(site.run(service, service.site)))
+            tasks.append(asyncio.create_task(site.run(service, service.stages.site)))
         for task in tasks:
             task.add_done_callback(_log_failure)
         standing_down = asyncio.create_task(service.stood_down.wait())

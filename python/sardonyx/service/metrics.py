@@ -49,7 +49,7 @@ class Metrics:
         self._delivery = Histogram(
             "sardonyx_delivery_seconds", "Response time of endpoints.", buckets=_SECONDS, registry=self.registry
         )
-        self.publishing = Histogram(
+        self._publishing = Histogram(
             "sardonyx_publish_seconds", "Time to match and commit a batch of documents.", buckets=_SECONDS,
             registry=self.registry,
         )  # fmt: skip
@@ -61,8 +61,9 @@ class Metrics:
         else:
             Gauge(name, description, registry=self.registry).set_function(read)
 
-    def published(self, published: Iterable[Published]) -> None:
-        """Count documents that were published."""
+    def published(self, published: Iterable[Published], seconds: float) -> None:
+        """Count the documents of one transaction."""
+        self._publishing.observe(seconds)
         groups: dict[tuple[str, str], list[Published]] = {}
         for each in published:
             stream = each.stream if each.stream in self._streams else "other"

@@ -184,7 +184,7 @@ def test_the_largest_holder_pays_when_all_tenants_together_hold_too_much(site):
     b.subscribe("endless", ENDLESS, language="xscl")
     operator.publish("shop", "o", "<order><sku>1</sku></order>")
     fill(operator)
-    site.service._follow()
+    site.service.stages.publishing.follow()
     operator.publish("shop", "s", "<ship><sku>1</sku></ship>")
     assert (a.told("j"), list(operator.suspended())) == (["s"], ["@b:endless"])
 

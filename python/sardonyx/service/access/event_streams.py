@@ -8,10 +8,11 @@ from collections.abc import AsyncGenerator, Mapping
 from starlette.types import Receive, Scope, Send
 
 from sardonyx.service.access.responses import Streamed
-from sardonyx.service.accounts.account import Account, Host
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.problems import Problem
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.tenants.throttle import Throttle
+from sardonyx.service.wiring import Stages
 
 __all__ = ["EventStream"]
 
@@ -30,15 +31,15 @@ class EventStream(Streamed):
         headers: Mapping[str, str] | None = None,
     ) -> None:
         """Raises `Problem` if the service or the tenant has too many open."""
-        service, throttle, quotas = account.service, account.throttle, account.quotas
+        stages, throttle, quotas = account.stages, account.throttle, account.quotas
         # Documents, the database and endpoints need files of this process, too.
-        if service.open_streams >= min(_MOST_STREAMS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2):
-            raise Problem(429, "too_many_streams", f"{service.open_streams:,} streams are open", _LATER)
+        if stages.open_streams >= min(_MOST_STREAMS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2):
+            raise Problem(429, "too_many_streams", f"{stages.open_streams:,} streams are open", _LATER)
         if throttle is not None and quotas is not None and throttle.open_streams >= quotas.event_streams:
             error = exceeded("event_streams", quotas.event_streams, "too many open event streams")
             raise Problem(429, error.kind, error.message, _LATER)
         super().__init__(parts, kind, {**(headers or {}), "Cache-Control": "no-store", "X-Accel-Buffering": "no"})
-        self._counters: list[Host | Throttle] = [service] if throttle is None else [service, throttle]
+        self._counters: list[Stages | Throttle] = [stages] if throttle is None else [stages, throttle]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send it."""

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from sardonyx.broker import Broker
 from sardonyx.errors import (
@@ -29,24 +29,16 @@ from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, retries
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.areas.geometry import read_area
-from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.apprise.sender import Channels
-from sardonyx.service.delivery.dispatcher import Dispatcher
-from sardonyx.service.delivery.log import Log
-from sardonyx.service.intake.intake import Intake
 from sardonyx.service.publishing.recipients import DraftRecipient
 from sardonyx.service.publishing.references import UNSTORED, References
-from sardonyx.service.publishing.subscriptions import LiveSubscriptions
-from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.quotas import exceeded
-from sardonyx.service.settings import ServiceSettings, StreamSettings
+from sardonyx.service.settings import StreamSettings
 from sardonyx.service.tenants import admission
 from sardonyx.service.tenants.buffers import Buffer
-from sardonyx.service.tenants.keys import Keys
-from sardonyx.service.tenants.registry import Owner, Tenants
+from sardonyx.service.tenants.registry import Owner
 from sardonyx.service.tenants.sizes import too_long_to_explain
+from sardonyx.service.wiring import Stages
 from sardonyx.store import Delivery as Wishes
-from sardonyx.store import Store
 from sardonyx.store.keys import Key
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.maintenance import retention
@@ -60,7 +52,7 @@ from sardonyx.subscriptions import read
 from sardonyx.subscriptions.lookups import has_lookup
 from sardonyx.subscriptions.tabular import Defaults, row_of
 
-__all__ = ["Account", "ForbiddenStreamError", "Host"]
+__all__ = ["Account", "ForbiddenStreamError"]
 
 _PART_ROWS = 5_000
 """Subscriptions of an import that are written at a time; documents are published in between."""
@@ -68,36 +60,6 @@ _PART_ROWS = 5_000
 
 class ForbiddenStreamError(InvalidFieldError):
     """A tenant tries to publish to a stream that is not among its `publish_streams`."""
-
-
-class Host(Protocol):
-    """What accounts share of their `Service`. It works with stored ids, and checks no rights."""
-
-    settings: ServiceSettings
-    clock: Clock
-    store: Store
-    population: LiveSubscriptions
-    intake: Intake
-    tenants: Tenants
-    tenant_joins: TenantJoins
-    keys: Keys
-    log: Log
-    delivery: Dispatcher
-    channels: Channels
-    changing_endpoints: dict[str, asyncio.Lock]
-    open_streams: int
-
-    async def accept(self, documents: Sequence[Document]) -> list[Published]:
-        """Publish documents."""
-
-    def account_of(self, stored_id: str) -> Account:
-        """The account that a subscription or endpoint belongs to."""
-
-    def refresh(self) -> None:
-        """Match with the subscriptions as they are now."""
-
-    def catch_up(self) -> None:
-        """Match the documents that wait for delayed subscriptions."""
 
 
 class Account(Queries):
@@ -108,11 +70,16 @@ class Account(Queries):
     time is used up.
     """
 
-    def __init__(self, service: Host, owner: Owner) -> None:
-        super().__init__(service.store, owner.budget(), owner.scope)
-        self.service, self.owner = service, owner
-        self.settings, self.clock = service.settings, service.clock
+    def __init__(self, stages: Stages, owner: Owner) -> None:
+        super().__init__(stages.store, owner.budget(), owner.scope)
+        self.stages, self.owner, self._publishing = stages, owner, stages.publishing
+        self.settings, self.clock = stages.settings, stages.clock
         self.tenant_id, self.quotas, self.throttle = owner.tenant_id, owner.quotas, owner.throttle
+
+    def account_of(self, stored_id: str) -> Account:
+        """The account that a subscription or endpoint belongs to. It has that owner's rights, whoever asks."""
+        owner = self.stages.tenants.owner_of(stored_id)
+        return self if owner is self.owner else Account(self.stages, owner)
 
     @property
     def streams(self) -> Mapping[str, StreamSettings]:
@@ -125,7 +92,7 @@ class Account(Queries):
     @property
     def references(self) -> References:
         """Resolves updates and cancellations, in the streams that it may read."""
-        streams = self.service.population.streams
+        streams = self._publishing.population.streams
         return References(
             streams if self.scope.tenant is None else streams._replace(profile=self.profile), Lookup(self.store)
         )
@@ -133,7 +100,7 @@ class Account(Queries):
     @property
     def buffer(self) -> Buffer:
         """Bounds the notifications that its responses hold in memory."""
-        return self.service.tenants.buffers_of(self.scope.prefix).responses
+        return self.stages.tenants.buffers_of(self.scope.prefix).responses
 
     def metered(self) -> AbstractContextManager[None]:
         """Charge a tenant for this thread's CPU time in the block. Raises `QuotaError` while it is used up."""
@@ -142,12 +109,12 @@ class Account(Queries):
     def profile(self, stream: str | None) -> Profile | None:
         """The format of a stream, if it has one."""
         is_visible = self.scope.tenant is None or stream in self.scope.tenant.streams
-        return self.service.population.profile(stream) if is_visible else None
+        return self._publishing.population.profile(stream) if is_visible else None
 
     def subscription_count(self) -> int:
         """How many subscriptions a tenant has; for the operator, how many are matched at once."""
         if self.scope.tenant is None:
-            return self.service.population.count + self.service.tenant_joins.subscriptions
+            return self._publishing.population.count + self._publishing.tenant_joins.subscriptions
         return Holdings(self.store).subscriptions(self.scope.prefix)
 
     def require_publishing(self, stream: str | None) -> None:
@@ -156,7 +123,7 @@ class Account(Queries):
         if tenant is not None and stream not in tenant.publish_streams:
             own = ", ".join(map(repr, tenant.publish_streams)) or "none"
             raise ForbiddenStreamError(f"you may not publish to the stream {stream!r}; you may to: {own}")
-        if stream == NOTICES or self.service.tenants.owner_of(stream).tenant_id is not None:
+        if stream == NOTICES or self.stages.tenants.owner_of(stream).tenant_id is not None:
             raise InvalidFieldError(f"only the service publishes to the stream {stream!r}; choose another name")
 
     async def publish(self, document: Document) -> Published:
@@ -172,7 +139,7 @@ class Account(Queries):
         """As `publish`, for several documents in one transaction."""
         for stream in {document.stream for document in documents}:
             self.require_publishing(stream)
-        published = await self.service.accept(documents)
+        published = await self._publishing.accept(documents)
         return published if self.scope.tenant is None else list(map(self._own, published))
 
     def _own(self, published: Published) -> Published:
@@ -191,12 +158,12 @@ class Account(Queries):
         known = await asyncio.to_thread(self.dead_letter_payload, dead_letter)
         if known is None:
             published = await asyncio.to_thread(self._retry, dead_letter)
-            self.service.log.look()
+            self.stages.log.look()
             return published
         name, stream, payload = known
         # A name that the store cannot hold is not kept.
         name = name or hashlib.blake2b(payload, digest_size=16).hexdigest()
-        again = await asyncio.to_thread(self.service.intake.again, Document(name, payload, stream))
+        again = await asyncio.to_thread(self.stages.intake.again, Document(name, payload, stream))
         published = await self.publish(again)
         if published.refused is None:
             await asyncio.to_thread(self.discard, dead_letter)
@@ -205,7 +172,7 @@ class Account(Queries):
     def _retry(self, dead_letter: int) -> Published | None:
         with self.metered():
             return retries.retry(
-                self, self.owner, self.references.streams, dead_letter, self.service.population.broker.generation
+                self, self.owner, self.references.streams, dead_letter, self._publishing.population.broker.generation
             )
 
     def discard(self, dead_letter: int) -> bool:
@@ -256,19 +223,19 @@ class Account(Queries):
     def _register(
         self, subscription: Subscription, wishes: Wishes | None, delay: timedelta | None, may_publish: bool
     ) -> Registered:
-        service, name = self.service, subscription.subscription_id
+        name = subscription.subscription_id
         known = self.subscription(name)
         if known is not None and known.is_the_same(subscription, wishes or Wishes(), delay):
-            return Registered(name, service.population.index.version, is_new=False)
+            return Registered(name, self._publishing.population.index.version, is_new=False)
         if self.quotas is not None and (documents := backtesting.over_budget(self, subscription)):
             raise exceeded("cost_limit", self.quotas.cost_limit, f"it costs too much on {documents} recent documents")
         if known is not None and known.delay_seconds is not None and delay is None:
-            service.catch_up()  # or the next publisher would wait for that
+            self._publishing.delayed.catch_up()  # or the next publisher would wait for that
         report = self._registration(wishes, delay, may_publish).run([subscription])
         for letter in report.refused:
             raise _error(self._hinted(letter, subscription))
-        service.tenants.strikes.forgive(self.scope.stored(name))
-        service.refresh()
+        self.stages.tenants.strikes.forgive(self.scope.stored(name))
+        self._publishing.refresh()
         warnings = [*report.warnings]
         if known is not None and known.suspended_at is not None:
             since = f"{known.suspended_at:%Y-%m-%d %H:%M} UTC"
@@ -276,9 +243,9 @@ class Account(Queries):
             state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
         if self.scope.tenant is None:  # these tell of all subscriptions in the index
-            warnings = [*dict.fromkeys((*warnings, *service.population.cautions(name)))]
-        warnings += service.population.update_database()
-        warnings += service.population.undecidable(self.scope.stored(name), self.scope)
+            warnings = [*dict.fromkeys((*warnings, *self._publishing.population.cautions(name)))]
+        warnings += self._publishing.population.update_database()
+        warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
         warnings += backtesting.warnings(self, self.settings.limits, subscription, area, self.references)
         if (
@@ -286,7 +253,7 @@ class Account(Queries):
             or subscription.language == "xscl"
             or has_lookup(subscription.query, subscription.language)
         ):
-            warnings += service.intake.deferred_warnings(subscription, self.streams)
+            warnings += self.stages.intake.deferred_warnings(subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -320,16 +287,16 @@ class Account(Queries):
                 subscriptions = with_options(read(subscriptions, defaults, for_service=True))
             registration = self._registration(wishes, delay, may_publish)
             report = registration.run(subscriptions, defaults, _PART_ROWS, max_refused=max_refused)
-        self.service.tenants.strikes.forgive_all(self.scope.prefix)
-        self.service.refresh()
-        population = self.service.population
+        self.stages.tenants.strikes.forgive_all(self.scope.prefix)
+        self._publishing.refresh()
+        population = self._publishing.population
         lag = population.update_database()
         undecidable = population.undecidable(None, self.scope)
         return replace(report, warnings=(*report.warnings, *lag, *undecidable))
 
     def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
         def publish_refusal(stream: str) -> str | None:
-            is_tenants = self.tenant_id is None and self.service.tenants.owner_of(stream).tenant_id is not None
+            is_tenants = self.tenant_id is None and self.stages.tenants.owner_of(stream).tenant_id is not None
             if stream == NOTICES or is_tenants:
                 return f"only the service publishes to the stream {stream!r}; choose another name"
             return None if may_publish else f"PUBLISH {stream} needs an API key that also has the scope 'publish'"
@@ -353,19 +320,19 @@ class Account(Queries):
         return Registration(self.store, policy, wishes, delay)
 
     def _stream_warning(self, stream: str | None, has_area: bool) -> str | None:
-        owner = self.service.tenants.owner_of(stream)
+        owner = self.stages.tenants.owner_of(stream)
         is_checked = self.scope.tenant is not None or owner.tenant_id is not None  # admission refuses a wrong name
-        return self.service.intake.stream_warning(stream and self.scope.shown(stream), has_area, is_checked)
+        return self.stages.intake.stream_warning(stream and self.scope.shown(stream), has_area, is_checked)
 
     def unregister(self, subscription_id: str) -> None:
         """Remove a subscription. Raises `UnknownSubscriptionError`."""
         name = self.scope.stored(subscription_id)
         if self.store.unregister(name):
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
-        self.service.keys.forget(name)
-        self.service.tenants.strikes.forgive(name)
-        self.service.refresh()
-        self.service.population.update_database()
+        self.stages.keys.forget(name)
+        self.stages.tenants.strikes.forgive(name)
+        self._publishing.refresh()
+        self._publishing.population.update_database()
 
     def explain(
         self, subscription: Subscription | str, document: Document | int, *, area: str | None = None
@@ -409,7 +376,7 @@ class Account(Queries):
         if area is not None and has_lookup(draft.query, draft.language):
             raise InvalidFieldError(NO_AREA)
         stored = replace(draft, subscription_id=self.scope.stored(draft.subscription_id))
-        budget = self.service.tenants.budget
+        budget = self.stages.tenants.budget
         return DraftRecipient(self.references, stored, area, lambda: backtesting.alone(self, draft), budget, by_log)
 
     def backtest(
@@ -431,13 +398,13 @@ class Account(Queries):
         """All feeds and folders that were read, with the times of their last poll, also if that was not stored."""
         states = super().sources()
         for at, each in enumerate(states):
-            if times := self.service.intake.quiet_polls.get((each.source_id, each.stream)):
+            if times := self.stages.intake.quiet_polls.get((each.source_id, each.stream)):
                 states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
         return states
 
     def api_keys(self, after: int = 0, limit: int | None = None) -> list[Key]:
         """Its valid API keys, oldest first, after the number `after`; for the operator also those of tenants."""
-        keys = self.service.keys
+        keys = self.stages.keys
         if self.tenant_id is None:
             return keys.all(after, limit)
         return [self.scope.record(key) for key in keys.of_tenant(self.tenant_id) if key.number > after][:limit]
@@ -449,24 +416,24 @@ class Account(Queries):
 
         Raises `SettingsError` and `QuotaError`.
         """
-        owner = self.service.tenants.get(tenant or self.tenant_id)
+        owner = self.stages.tenants.get(tenant or self.tenant_id)
         if owner is None or self.tenant_id not in (None, owner.tenant_id):
             raise SettingsError(f"there is no tenant {tenant!r}")
         most = None if owner.quotas is None else owner.quotas.keys
-        return self.service.keys.make(name, scopes, expires_at, tenant=owner.tenant_id, most=most)
+        return self.stages.keys.make(name, scopes, expires_at, tenant=owner.tenant_id, most=most)
 
     def make_feed_key(self, subscription_id: str) -> str:
         """Create a key that reads one subscription's feed. Raises `UnknownSubscriptionError` and `QuotaError`."""
         if self.subscription(subscription_id) is None:
             raise UnknownSubscriptionError("no such subscription is registered", subscription_id=subscription_id)
         name, most = self.scope.stored(subscription_id), None if self.quotas is None else self.quotas.keys
-        return self.service.keys.make(
+        return self.stages.keys.make(
             f"feed of {subscription_id}", ["read"], None, name, tenant=self.tenant_id, most=most
         )
 
     def revoke_key(self, number: int) -> bool:
         """Revoke an API key, and the browser sessions that began with it; False if there is none."""
-        keys = self.service.keys
+        keys = self.stages.keys
         is_own = self.tenant_id is None or any(key.number == number for key in keys.of_tenant(self.tenant_id))
         return is_own and keys.remove(number)
 

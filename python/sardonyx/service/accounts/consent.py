@@ -9,11 +9,11 @@ from datetime import timedelta
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.accounts.account import Host
 from sardonyx.service.connectors.apprise.channel import Channel
 from sardonyx.service.connectors.apprise.sender import ChannelSender
 from sardonyx.service.connectors.webhook.transport import Answer, Message
 from sardonyx.service.problems import Problem
+from sardonyx.service.wiring import Stages
 from sardonyx.store.delivery import confirmations, endpoints
 from sardonyx.store.scope import tenant_of
 
@@ -44,9 +44,9 @@ def _mailbox(recipient: str) -> str:
     return _digest(local.partition("+")[0].replace(".", "").replace("-", "") + at + domain)
 
 
-def check_rate(service: Host, channel: Channel, tenant: str | None, recipient: str) -> None:
+def check_rate(stages: Stages, channel: Channel, tenant: str | None, recipient: str) -> None:
     """Raise a `Problem` of status 429 if no further confirmation may be requested of a recipient."""
-    now, store, mailbox = service.clock.now(), service.store, _mailbox(recipient)
+    now, store, mailbox = stages.clock.now(), stages.store, _mailbox(recipient)
     reason = None
     if (
         confirmations.count(store, now - _VALID, mailbox=mailbox, tenant=tenant or "") >= _PER_TENANT
@@ -61,16 +61,16 @@ def check_rate(service: Host, channel: Channel, tenant: str | None, recipient: s
         raise Problem(429, "too_many_confirmations", reason, {"Retry-After": "86400"})
 
 
-async def request(service: Host, endpoint_id: str) -> Answer:
+async def request(stages: Stages, endpoint_id: str) -> Answer:
     """Ask an endpoint's recipient to confirm, and record the attempt. Raises `SettingsError`, and as `check_rate`."""
-    token, store = new_token(), service.store
+    token, store = new_token(), stages.store
 
     def reserve() -> Any:
         row = next(iter(endpoints.load(store, endpoint_id=endpoint_id)), None)
         if row is None or row.confirmation in (None, "confirmed"):
             raise SettingsError("this endpoint needs no confirmation")
-        tenant, now = tenant_of(endpoint_id), service.clock.now()
-        check_rate(service, service.channels.get(row.channel, tenant), tenant, row.recipient)
+        tenant, now = tenant_of(endpoint_id), stages.clock.now()
+        check_rate(stages, stages.channels.get(row.channel, tenant), tenant, row.recipient)
         confirmations.add(
             store, now - _VALID, token_hash=_digest(token), unsubscribe_token=row.unsubscribe_token,
             tenant=tenant or "", channel=row.channel, mailbox=_mailbox(row.recipient), requested_at=now,
@@ -78,40 +78,40 @@ async def request(service: Host, endpoint_id: str) -> Answer:
         return row
 
     # It counts before it is sent, so neither concurrent nor aborted requests exceed the limits.
-    async with service.channels.reserving:
+    async with stages.channels.reserving:
         row = await asyncio.to_thread(reserve)
-    answer, is_unsent = await ChannelSender(service.channels, service.clock, row).ask(token, _VALID.days)
+    answer, is_unsent = await ChannelSender(stages.channels, stages.clock, row).ask(token, _VALID.days)
     if answer.is_taken:
         await asyncio.to_thread(confirmations.mark_sent, store, row.unsubscribe_token)
     elif is_unsent:
         await asyncio.to_thread(confirmations.withdraw, store, _digest(token))
-    await service.delivery.record(endpoint_id, Message("", b"", 0, 0), answer)
+    await stages.delivery.record(endpoint_id, Message("", b"", 0, 0), answer)
     return answer
 
 
-def to_confirm(service: Host, token: str) -> Any | None:
+def to_confirm(stages: Stages, token: str) -> Any | None:
     """The row of the endpoint that a confirmation link is for; None if it is unknown, used or expired."""
-    return confirmations.endpoint_of(service.store, _digest(token), service.clock.now() - _VALID)
+    return confirmations.endpoint_of(stages.store, _digest(token), stages.clock.now() - _VALID)
 
 
-def to_unsubscribe(service: Host, token: str) -> Any | None:
+def to_unsubscribe(stages: Stages, token: str) -> Any | None:
     """The row of the endpoint that an unsubscribe link is for; None if it is gone or has another recipient."""
-    return next(iter(endpoints.load(service.store, unsubscribe_token=token)), None)
+    return next(iter(endpoints.load(stages.store, unsubscribe_token=token)), None)
 
 
-async def confirm(service: Host, endpoint: Any) -> None:
+async def confirm(stages: Stages, endpoint: Any) -> None:
     """Begin to deliver to an endpoint, given as its row, with what has waited for it."""
-    await _answer(service, endpoint, "confirmed")
+    await _answer(stages, endpoint, "confirmed")
 
 
-async def unsubscribe(service: Host, endpoint: Any) -> None:
+async def unsubscribe(stages: Stages, endpoint: Any) -> None:
     """Deliver nothing to an endpoint, given as its row, until its recipient confirms again."""
     if endpoint.confirmation != "unsubscribed":
-        await _answer(service, endpoint, "unsubscribed")
+        await _answer(stages, endpoint, "unsubscribed")
 
 
-async def _answer(service: Host, endpoint: Any, confirmation: str) -> None:
-    await service.delivery.change(
+async def _answer(stages: Stages, endpoint: Any, confirmation: str) -> None:
+    await stages.delivery.change(
         endpoint.endpoint_id, confirmations.answer, unsubscribe_token=endpoint.unsubscribe_token,
         confirmation=confirmation, mailbox=_mailbox(endpoint.recipient),
     )  # fmt: skip

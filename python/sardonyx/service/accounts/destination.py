@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
 from sardonyx.service.accounts import consent
-from sardonyx.service.accounts.account import Host
 from sardonyx.service.connectors.kafka.channel import TopicChannel
 from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.transport import new_secret
+from sardonyx.service.wiring import Stages
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import tenant_of
 
@@ -32,19 +32,19 @@ class Destination:
     channel: str | None
     recipient: str | None
 
-    def check(self, service: Host, endpoint_id: str) -> None:
+    def check(self, stages: Stages, endpoint_id: str) -> None:
         """Raise `SettingsError` unless the endpoint may send there."""
         if self.channel is not None:
             if self.url is not None or self.secret is not None or self.headers:
                 raise SettingsError("an endpoint with a channel has no url, secret or headers")
-            service.channels.find(self.channel, tenant_of(endpoint_id)).check(self.recipient)
+            stages.channels.find(self.channel, tenant_of(endpoint_id)).check(self.recipient)
         elif self.url is None or self.recipient is not None:
             raise SettingsError("an endpoint needs either a url, or a channel and its recipient")
         else:
-            outgoing.check_url(self.url, service.settings.allowed_networks)
+            outgoing.check_url(self.url, stages.settings.allowed_networks)
             check_headers(self.headers or {}, self.url)
 
-    def columns(self, service: Host, endpoint_id: str, known: EndpointState | None) -> dict[str, Any]:
+    def columns(self, stages: Stages, endpoint_id: str, known: EndpointState | None) -> dict[str, Any]:
         """What to write for a new or `known` endpoint. Raises `SettingsError`, and as `consent.check_rate`."""
         values: dict[str, Any] = {"url": self.url or "", "channel": self.channel, "recipient": self.recipient}
         is_moved = known is None or (known.url, known.channel, known.recipient) != (
@@ -54,25 +54,25 @@ class Destination:
             # Neither failures nor consent at the former destination say anything of this one.
             values |= dict.fromkeys(("failing_since", "due_at", "confirmation", "unsubscribe_token")) | {"attempts": 0}
         if self.channel is None:
-            return values | self._signing(service, known) | self._headers(known)
+            return values | self._signing(stages, known) | self._headers(known)
         tenant = tenant_of(endpoint_id)
-        channel = service.channels.find(self.channel, tenant)
+        channel = stages.channels.find(self.channel, tenant)
         values |= {"secret": "", "former_secret": None, "headers": None}
         if isinstance(channel, TopicChannel):
             return values
         if is_moved and channel.needs_confirmation(tenant, self.recipient):
             values |= {"confirmation": "unsent", "unsubscribe_token": consent.new_token()}
         if self.recipient and values.get("confirmation", known and known.confirmation) == "unsent":
-            consent.check_rate(service, channel, tenant, self.recipient)
+            consent.check_rate(stages, channel, tenant, self.recipient)
         return values
 
-    def _signing(self, service: Host, known: EndpointState | None) -> dict[str, Any]:
+    def _signing(self, stages: Stages, known: EndpointState | None) -> dict[str, Any]:
         if known is None or known.secret is None:
             return {"secret": self.secret or new_secret()}
         if self.secret in (None, known.secret):
             return {}
-        days = service.settings.webhooks.former_secret_days
-        expiry = None if days is None else service.clock.now() + timedelta(days=days)
+        days = stages.settings.webhooks.former_secret_days
+        expiry = None if days is None else stages.clock.now() + timedelta(days=days)
         return {"secret": self.secret, "former_secret": known.secret, "former_secret_expires_at": expiry}
 
     def _headers(self, known: EndpointState | None) -> dict[str, Any]:

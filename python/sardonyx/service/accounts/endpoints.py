@@ -12,7 +12,7 @@ from typing import Any, ParamSpec, TypeVar
 from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import consent
-from sardonyx.service.accounts.account import Account, Host
+from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.destination import Destination
 from sardonyx.service.connectors.webhook.transport import Answer
 from sardonyx.service.quotas import exceeded
@@ -37,7 +37,7 @@ def _in_turn(work: Callable[_Given, Coroutine[Any, Any, _Made]]) -> Callable[_Gi
     async def wait(*given: _Given.args, **named: _Given.kwargs) -> _Made:
         account: Any = given[0]
         endpoint_id = given[1] if len(given) > 1 else named["endpoint_id"]
-        async with account.service.changing_endpoints[prefix_in(account.scope.stored(endpoint_id))]:
+        async with account.stages.changing_endpoints[prefix_in(account.scope.stored(endpoint_id))]:
             return await work(*given, **named)
 
     return wait
@@ -65,8 +65,8 @@ async def put(
 @_in_turn
 async def _put(account: Account, endpoint_id: str, destination: Destination, owner: str | None) -> EndpointState:
     name = account.scope.stored(endpoint_id)
-    await asyncio.to_thread(destination.check, account.service, name)
-    holder = account.service.account_of(name)  # the operator may name a tenant's
+    await asyncio.to_thread(destination.check, account.stages, name)
+    holder = account.account_of(name)  # the operator may name a tenant's
     if not _NAME.fullmatch(holder.scope.shown(name)):
         raise SettingsError(f"{endpoint_id!r} is not a valid endpoint name; it may have letters, digits, '.', '_', '-'")
     known = await asyncio.to_thread(account.endpoint, endpoint_id)
@@ -78,18 +78,18 @@ async def _put(account: Account, endpoint_id: str, destination: Destination, own
     quotas = holder.quotas
     if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
         raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
-    values = await asyncio.to_thread(destination.columns, account.service, name, known)
+    values = await asyncio.to_thread(destination.columns, account.stages, name, known)
     if quotas is not None:
         await asyncio.to_thread(check_endpoint, Holdings(account.store), quotas, name, values)
     values |= {"owner": owner, "changed_at": account.clock.now()}
-    await asyncio.to_thread(_tell_owner, account.service, name, owner)  # first, as a quota may refuse it
-    await account.service.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)
+    await asyncio.to_thread(_tell_owner, account, name, owner)  # first, as a quota may refuse it
+    await account.stages.delivery.change(name, endpoints.create if known is None else endpoints.update, **values)
     return await _known(account, endpoint_id)
 
 
-def _tell_owner(service: Host, endpoint_id: str, owner: str | None) -> None:
+def _tell_owner(caller: Account, endpoint_id: str, owner: str | None) -> None:
     """Subscribe the owner to notices about an endpoint; both ids are stored ones."""
-    account = service.account_of(endpoint_id)
+    account = caller.account_of(endpoint_id)
     shown = account.scope.shown(endpoint_id)
     name = f"notices about {shown}"
     if owner is not None:
@@ -112,8 +112,8 @@ async def remove(account: Account, endpoint_id: str) -> int:
         known = account.endpoint(endpoint_id) or known  # only now is the worker's last cursor saved
         endpoints.delete(store, name)
 
-    await account.service.delivery.change(account.scope.stored(endpoint_id), delete)
-    await asyncio.to_thread(_tell_owner, account.service, account.scope.stored(endpoint_id), None)
+    await account.stages.delivery.change(account.scope.stored(endpoint_id), delete)
+    await asyncio.to_thread(_tell_owner, account, account.scope.stored(endpoint_id), None)
     return known.waiting
 
 
@@ -121,7 +121,7 @@ async def remove(account: Account, endpoint_id: str) -> int:
 async def pause(account: Account, endpoint_id: str) -> EndpointState:
     """Deliver nothing until `resume`; everything waits. Raises `SettingsError`."""
     values: dict[str, Any] = {"paused_at": account.clock.now(), "paused_reason": "a user paused it"}
-    await account.service.delivery.change(
+    await account.stages.delivery.change(
         account.scope.stored(endpoint_id), endpoints.update, unless_paused=True, **values
     )
     return await _known(account, endpoint_id)
@@ -146,20 +146,20 @@ async def resume(
     values |= {"attempts": 0, "changed_at": account.clock.now()}
     if after is not None:  # otherwise the worker's cursor holds, which may be ahead of `known.cursor`
         values["cursor"] = after
-    await account.service.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
+    await account.stages.delivery.change(account.scope.stored(endpoint_id), endpoints.update, **values)
     return await _known(account, endpoint_id)
 
 
 async def test(account: Account, endpoint_id: str) -> Answer:
     """Send a message of the type `test` now. Raises `SettingsError` for an unknown endpoint."""
     await _known(account, endpoint_id)
-    return await account.service.delivery.test(account.scope.stored(endpoint_id))
+    return await account.stages.delivery.test(account.scope.stored(endpoint_id))
 
 
 async def ask_to_confirm(account: Account, endpoint_id: str) -> Answer:
     """Send the recipient a new confirmation link. Raises `SettingsError`, and a `Problem` of status 429."""
     await _known(account, endpoint_id)
-    return await consent.request(account.service, account.scope.stored(endpoint_id))
+    return await consent.request(account.stages, account.scope.stored(endpoint_id))
 
 
 async def _known(account: Account, endpoint_id: str) -> EndpointState:

@@ -7,7 +7,6 @@ import re
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.service import Service
 from sardonyx.store import suspension, tenants
 from sardonyx.store.delivery import endpoints
 from sardonyx.store.documents import is_storable
@@ -23,65 +22,68 @@ _NOTHING = {"subscriptions": 0, "endpoints": 0, "keys": 0}
 """The quotas of a tenant that is being removed, whose requests may still be under way."""
 
 
-async def put(service: Service, tenant: Tenant) -> Account:
+async def put(operator: Account, tenant: Tenant) -> Account:
     """Create or replace a tenant. Its subscriptions to a stream that it loses are suspended.
 
     Lower quotas remove nothing. Raises `SettingsError` for an invalid name, stream or quota, and for a name whose
     prefix is in use.
     """
     _check(tenant)
-    service.settings.quotas_of(tenant)
-    async with service.tenants.changing:
-        return await asyncio.to_thread(_put, service, tenant)
+    operator.settings.quotas_of(tenant)
+    async with operator.stages.tenants.changing:
+        return await asyncio.to_thread(_put, operator, tenant)
 
 
-def _put(service: Service, tenant: Tenant) -> Account:
-    scope, former = Scope(tenant), service.account(tenant.tenant_id)
-    joins = service.tenant_joins.extents(scope.prefix)
+def _put(operator: Account, tenant: Tenant) -> Account:
+    stages, publishing = operator.stages, operator.stages.publishing
+    scope, known = Scope(tenant), stages.tenants.get(tenant.tenant_id)
+    former = None if known is None else Account(stages, known)
+    joins = publishing.tenant_joins.extents(scope.prefix)
     if clash := {each.publishes for each in joins.values()}.intersection(tenant.streams):
         raise SettingsError(f"a join of the tenant publishes a stream {clash.pop()!r} of its own; remove it first")
     lost = set(former.streams if former else ()).difference(tenant.streams)
-    with service.store.writing() as connection:
-        tenant, holdings = tenants.save(connection, tenant, service.clock.now()), Holdings(connection)
-        if former is None and (name := holdings.clash(scope) or _configured(service, scope)):
+    with operator.store.writing() as connection:
+        tenant, holdings = tenants.save(connection, tenant, operator.clock.now()), Holdings(connection)
+        if former is None and (name := holdings.clash(scope) or _configured(operator, scope)):
             raise SettingsError(f"the store has the id {name!r}, which the tenant would own; choose another name")
         readers = holdings.readers(scope.prefix, lost) if lost else []
         readers += [name for name, each in joins.items() if lost.intersection(each.reads)]
         reason = f"the operator withdrew the stream {' and '.join(map(repr, sorted(lost)))}"
-        suspension.suspend(connection, dict.fromkeys(readers, reason), service.clock.now(), None)
-    service.tenants.adopt(tenant)
+        suspension.suspend(connection, dict.fromkeys(readers, reason), operator.clock.now(), None)
+    stages.tenants.adopt(tenant)
     if former is not None:
-        service.refresh([scope.prefix])
+        publishing.refresh([scope.prefix])
     if readers:
-        service.notices.has_suspensions = True
-    return service.account_of(scope.prefix)
+        publishing.notices.has_suspensions = True
+    return operator.account_of(scope.prefix)
 
 
-async def remove(service: Service, tenant_id: str) -> bool:
+async def remove(operator: Account, tenant_id: str) -> bool:
     """Remove a tenant with all that it owns; False if there is none. After an interruption, call it again."""
-    async with service.tenants.changing:
-        if service.tenants.get(tenant_id) is None:
+    stages = operator.stages
+    async with stages.tenants.changing:
+        if stages.tenants.get(tenant_id) is None:
             return False
-        account = await asyncio.to_thread(_put, service, Tenant(tenant_id, quotas=_NOTHING))
-        await asyncio.to_thread(service.keys.remove_tenant, tenant_id, account.scope.prefix)
-        await asyncio.to_thread(_unregister_all, service, account)
-        async with service.changing_endpoints[account.scope.prefix]:
+        account = await asyncio.to_thread(_put, operator, Tenant(tenant_id, quotas=_NOTHING))
+        await asyncio.to_thread(stages.keys.remove_tenant, tenant_id, account.scope.prefix)
+        await asyncio.to_thread(_unregister_all, operator, account)
+        async with stages.changing_endpoints[account.scope.prefix]:
             for each in await asyncio.to_thread(account.endpoints):
-                await service.delivery.change(account.scope.stored(each.endpoint_id), endpoints.delete)
-        await asyncio.to_thread(tenants.delete_history, service.store, account.scope)
-        await asyncio.to_thread(tenants.delete, service.store, tenant_id)
-        service.tenants.forget(tenant_id)
+                await stages.delivery.change(account.scope.stored(each.endpoint_id), endpoints.delete)
+        await asyncio.to_thread(tenants.delete_history, operator.store, account.scope)
+        await asyncio.to_thread(tenants.delete, operator.store, tenant_id)
+        stages.tenants.forget(tenant_id)
     return True
 
 
-def _configured(service: Service, scope: Scope) -> str | None:
-    return next((name for name in service.settings.streams if name.startswith(scope.prefix)), None)
+def _configured(operator: Account, scope: Scope) -> str | None:
+    return next((name for name in operator.settings.streams if name.startswith(scope.prefix)), None)
 
 
-def _unregister_all(service: Service, account: Account) -> None:
+def _unregister_all(operator: Account, account: Account) -> None:
     while page := account.subscriptions(limit=_PAGE):
-        service.store.unregister([account.scope.stored(each.subscription.subscription_id) for each in page])
-    service.refresh([account.scope.prefix])
+        operator.store.unregister([account.scope.stored(each.subscription.subscription_id) for each in page])
+    operator.stages.publishing.refresh([account.scope.prefix])
 
 
 def _check(tenant: Tenant) -> None:

@@ -47,7 +47,7 @@ def router() -> APIRouter:
     @routes.get("/channels", response_model=list[ChannelState], responses=documented(), tags=tags)
     def channels(account: Caller) -> Any:
         """The channels for mail, chat and push that endpoints can name."""
-        usable = account.service.channels.usable_by(account.tenant_id)
+        usable = account.stages.channels.usable_by(account.tenant_id)
         return [{"name": each.name, "takes_recipient": each.takes_recipient} for each in usable]
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)

@@ -41,11 +41,11 @@ def make_feed_url(account: Account, request: Request, subscription_id: str) -> s
 
 async def sign_in_link(account: Account, request: Request, tenant_id: str, fields: LinkFields) -> NewLink:
     """Create a tenant's sign-in link for the operator. Raises `Problem` (404)."""
-    async with account.service.tenants.changing:  # a link must not outlive a removal that is under way
-        if account.tenant_id is not None or account.service.tenants.get(tenant_id) is None:
+    async with account.stages.tenants.changing:  # a link must not outlive a removal that is under way
+        if account.tenant_id is not None or account.stages.tenants.get(tenant_id) is None:
             raise Problem(404, "unknown_tenant", f"there is no tenant {tenant_id!r}")
         expiry = account.clock.now() + LINK_LIFETIME
-        code = account.service.keys.tenant_code(tenant_id, fields.scopes, request.state.key)
+        code = account.stages.keys.tenant_code(tenant_id, fields.scopes, request.state.key)
     return NewLink(url=f"{request.base_url}sign-in?code={code}", expires_at=expiry)
 
 

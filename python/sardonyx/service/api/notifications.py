@@ -241,7 +241,7 @@ async def _follow(
     form: _Form,
 ) -> AsyncGenerator[bytes, None]:
     # Not before: if the client is gone already, this never begins, and nothing would end it.
-    follower = account.service.log.follow(
+    follower = account.stages.log.follow(
         subscription_id=subscription_id, after=after, deleted=deleted, scope=account.scope
     )
     try:

@@ -30,24 +30,24 @@ def router(service: Service, pages: Pages) -> APIRouter:
 
     @routes.get("/confirm/{token}")
     def ask_to_confirm(token: str) -> Response:
-        return page("confirm", consent.to_confirm(service, token))
+        return page("confirm", consent.to_confirm(service.stages, token))
 
     @routes.post("/confirm/{token}")
     async def confirm(token: str) -> Response:
-        if (endpoint := await asyncio.to_thread(consent.to_confirm, service, token)) is not None:
-            await consent.confirm(service, endpoint)
+        if (endpoint := await asyncio.to_thread(consent.to_confirm, service.stages, token)) is not None:
+            await consent.confirm(service.stages, endpoint)
         return page("confirmed", endpoint)
 
     @routes.get("/unsubscribe/{token}")
     def ask_to_unsubscribe(token: str) -> Response:
-        endpoint = consent.to_unsubscribe(service, token)
+        endpoint = consent.to_unsubscribe(service.stages, token)
         is_done = endpoint is not None and endpoint.confirmation == "unsubscribed"
         return page("unsubscribed" if is_done else "unsubscribe", endpoint)
 
     @routes.post("/unsubscribe/{token}")
     async def unsubscribe(token: str) -> Response:
-        if (endpoint := await asyncio.to_thread(consent.to_unsubscribe, service, token)) is not None:
-            await consent.unsubscribe(service, endpoint)
+        if (endpoint := await asyncio.to_thread(consent.to_unsubscribe, service.stages, token)) is not None:
+            await consent.unsubscribe(service.stages, endpoint)
         return page("unsubscribed", endpoint)
 
     return routes

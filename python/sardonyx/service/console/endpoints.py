@@ -68,7 +68,7 @@ Fields = Annotated[_Fields, Depends()]
 
 
 def _channels(account: Account) -> list[str]:
-    return [each.name for each in account.service.channels.usable_by(account.tenant_id)]
+    return [each.name for each in account.stages.channels.usable_by(account.tenant_id)]
 
 
 def router(pages: Pages) -> APIRouter:

@@ -15,7 +15,7 @@ __all__ = ["ignored_area", "why_none"]
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
     """The warning of registration, if a draft has an area and its stream cannot have any."""
-    found = account.service.intake.stream_warning(draft.stream, area is not None, is_checked=True)
+    found = account.stages.intake.stream_warning(draft.stream, area is not None, is_checked=True)
     return [] if found is None else [f"Note: {found}"]
 
 

@@ -42,8 +42,8 @@ def router(pages: Pages) -> APIRouter:
         error: Exception | None = None,
     ) -> Response:
         """With `given.tenant`, the operator sees the keys of that tenant alone."""
-        owner = account.service.tenants.get(given.tenant) if account.tenant_id is None else None
-        shown = account if owner is None else account.service.account_of(owner.scope.prefix)
+        owner = account.stages.tenants.get(given.tenant) if account.tenant_id is None else None
+        shown = account if owner is None else account.account_of(owner.scope.prefix)
         found = shown.api_keys(after, _ROWS + 1)
         return pages(
             request,

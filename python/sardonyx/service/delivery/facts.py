@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from shapely.errors import GEOSException
 
@@ -15,12 +16,14 @@ from sardonyx.inputs.feeds.formats import ROOTS
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.profiles.prose import with_bullets
-from sardonyx.service.accounts.account import Account
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.service.delivery.text import cut
 from sardonyx.store.records import StoredNotification
+
+if TYPE_CHECKING:
+    from sardonyx.service.accounts.account import Account
 
 __all__ = ["facts_of", "summary", "written"]
 
@@ -69,8 +72,8 @@ def _of_parts(account: Account, notification: StoredNotification, profile: Profi
         name = account.scope.stored(notification.subscription_id)
         area = None if known.area is None else read_area(known.area)
         document = Document("", text, notification.stream, arrival=notification.notified_at)
-        service = account.service
-        selector = PartSelector(lambda _: known.subscription, service.tenants.budget, service.population.broker)
+        budget, broker = account.stages.tenants.budget, account.stages.publishing.population.broker
+        selector = PartSelector(lambda _: known.subscription, budget, broker)
         shown = relevant_parts(name, area, document, profile, parts, selector)
     before, after = text[: every[0][0]], text[every[-1][1] :]
     found = [profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS]]

@@ -51,7 +51,7 @@ class Server(Listener):
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
         await super().startup(sockets)
-        self._service.channels.port = self.servers[0].sockets[0].getsockname()[1]
+        self._service.stages.channels.port = self.servers[0].sockets[0].getsockname()[1]
         self._on_start(address_of(self.servers[0].sockets[0]))
 
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:

@@ -28,7 +28,7 @@ class Notices:
     """Takes stored ids. Saying the same again does nothing. For the event loop."""
 
     def __init__(self, store: Store, tenants: Tenants, clock: Clock, publish: Publish) -> None:
-        self._store, self._tenants, self._clock, self._publish = store, tenants, clock, publish
+        self._store, self._tenants, self.clock, self._publish = store, tenants, clock, publish
         self._reporting = asyncio.Lock()
         self.has_suspensions = True
         """Whether a suspension may be unreported; any thread may set it."""
@@ -48,6 +48,15 @@ class Notices:
         await self._say(
             owner, {"kind": "subscription-silent", "subscription": name}, since, text, [silence.subscription_id]
         )
+
+    def suspend(self, reasons: Mapping[str, str], up_to_version: int | None) -> None:
+        """Suspend subscriptions, by stored id, unless they changed after a version. Their tenants get a notice.
+
+        It blocks, and takes effect at the next `Publishing.refresh`, which the publishing thread cannot wait for.
+        """
+        with self._store.writing() as connection:
+            suspension.suspend(connection, reasons, self.clock.now(), up_to_version)
+        self.has_suspensions = True
 
     async def report_suspensions(self) -> None:
         """Tell tenants of their suspended subscriptions: one notice for those of one cause, once to each endpoint.
@@ -85,7 +94,7 @@ class Notices:
         about = {"kind": "subscription-suspended", "subscription": name}
         await self._say(owner, about, first.since, text, list(told.values()))
         names = [each.subscription_id for each in group]
-        await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
+        await asyncio.to_thread(suspension.mark_told, self._store, names, self.clock.now())
 
     async def _say(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str]

@@ -13,13 +13,11 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol
 
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
-from sardonyx.service.clock import Clock
-from sardonyx.service.metrics import Metrics
 from sardonyx.service.publishing.batch import Batch
+from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
@@ -29,7 +27,6 @@ from sardonyx.service.publishing.tenant_joins import TenantJoins
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
-from sardonyx.store import Store
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived
@@ -40,7 +37,10 @@ from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import is_overtaken
 
-__all__ = ["BusyError", "Publisher"]
+__all__ = ["BusyError", "OnCommit", "Publisher"]
+
+OnCommit = Callable[[Sequence[Published], float], None]
+"""Gets a committed group and the seconds that it took, on the event loop."""
 
 _GROUP_DOCUMENTS = 500
 _FEW_DOCUMENTS = 32
@@ -59,35 +59,21 @@ class BusyError(Exception):
     """More documents wait to be written than the service keeps; the publisher should come back in a moment."""
 
 
-class _Service(Protocol):
-    store: Store
-    population: LiveSubscriptions
-    tenants: Tenants
-    joins: JoinMemory
-    tenant_joins: TenantJoins
-    metrics: Metrics
-    clock: Clock
-    notices: Notices
-
-    def catch_up(self) -> None: ...
-
-
 class Publisher:
     """Writes documents in groups."""
 
     def __init__(
-        self, service: _Service, on_commit: Callable[[Sequence[Published]], None], result_copies_bytes: int | None
-    ) -> None:
-        self._service, self._store, self._population = service, service.store, service.population
-        self._joins, self._tenant_joins = service.joins, service.tenant_joins
-        self._suspender = Suspender(service.population.index, service.tenant_joins, service.clock)
-        self._fair = FairMatcher(service.population.broker, service.tenants, self._suspender.withhold)
-        self._fair_notices = FairMatcher(
-            service.population.broker, service.tenants, self._suspender.withhold, only_filters=True
-        )
-        self._with_lookups = service.population.with_lookups
-        self._fair_lookups = FairMatcher(self._with_lookups.broker, service.tenants, self._withhold, only_filters=True)
-        self._parts = PartSelector(service.population.find, service.tenants.budget, service.population.broker)
+        self, population: LiveSubscriptions, tenants: Tenants, joins: JoinMemory, tenant_joins: TenantJoins,
+        delayed: DelayedMatching, notices: Notices, result_copies_bytes: int | None, on_commit: OnCommit,
+    ) -> None:  # fmt: skip
+        self._store, self._population, self._tenants = population.store, population, tenants
+        self._joins, self._tenant_joins, self._delayed, self._notices = joins, tenant_joins, delayed, notices
+        self._suspender = Suspender(population.index, tenant_joins, notices.clock)
+        self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
+        self._fair_notices = FairMatcher(population.broker, tenants, self._suspender.withhold, only_filters=True)
+        self._with_lookups = population.with_lookups
+        self._fair_lookups = FairMatcher(self._with_lookups.broker, tenants, self._withhold, only_filters=True)
+        self._parts = PartSelector(population.find, tenants.budget, population.broker)
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
@@ -148,7 +134,7 @@ class Publisher:
 
     async def _answer(self, group: list[_Request], may_retry: bool = True) -> None:
         try:
-            committed = await asyncio.wrap_future(self._thread.submit(self._write, group))
+            committed, seconds = await asyncio.wrap_future(self._thread.submit(self._write, group))
         except Exception as error:  # noqa: BLE001  whoever asked gets it
             for request in group:
                 # One request must not fail the others. After a lost connection, what was committed is a duplicate.
@@ -157,7 +143,7 @@ class Publisher:
                 elif not request.answer.done():
                     request.answer.set_exception(error)
             return
-        self._on_commit(committed)
+        self._on_commit(committed, seconds)
         published = iter(committed)
         for request in group:
             own = [next(published) for _ in request.documents]
@@ -166,7 +152,7 @@ class Publisher:
 
     def _match(self, documents: Sequence[Document]) -> Matches:
         # A tenant's notices must not move the watermark of the operator's joins.
-        tenants = self._service.tenants
+        tenants = self._tenants
         private = {stream for stream in {each.stream for each in documents} if tenants.owner_of(stream).tenant_id}
         matches = self._fair([each for each in documents if each.stream not in private] if private else documents)
         if private:
@@ -192,7 +178,7 @@ class Publisher:
         self._suspender.withhold(due)
         self._with_lookups.withhold(due)
 
-    def _write(self, group: Sequence[_Request]) -> list[Published]:
+    def _write(self, group: Sequence[_Request]) -> tuple[list[Published], float]:
         started = time.perf_counter()
         population = self._population
         documents = arrived([document for request in group for document in request.documents])
@@ -205,7 +191,7 @@ class Publisher:
             return [*ids, *extra] if extra else ids
 
         index = self._population.index
-        tenants = self._service.tenants
+        tenants = self._tenants
         quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
         policy = PublishPolicy(
             quarantines=True,
@@ -218,7 +204,7 @@ class Publisher:
         )
         version = index.version
         if version != self._caught_up and is_overtaken(self._store):
-            self._service.catch_up()
+            self._delayed.catch_up()
         self._caught_up = version
         self._joins.repair()
         self._tenant_joins.repair()
@@ -226,7 +212,7 @@ class Publisher:
             with transaction(self._store, policy, version, index.broker.generation) as publishing:
                 references = References(population.streams, Lookup(publishing))
                 recipients = Recipients(references, population.areas, self._parts)
-                choose = self._service.tenants.confined(recipients.select)
+                choose = self._tenants.confined(recipients.select)
                 published = batch.publish(publishing, self._match, references, recipients)
                 self._suspender.write(publishing.connection)
         except BaseException:
@@ -238,10 +224,9 @@ class Publisher:
         if self._tenant_joins.is_used:
             self._tenant_joins.commit(max((each.number or 0 for each in published), default=0))
         if self._suspender.committed():
-            self._service.notices.has_suspensions = True
+            self._notices.has_suspensions = True
             self._with_lookups.release()
-        self._service.metrics.publishing.observe(time.perf_counter() - started)
-        return published
+        return published, time.perf_counter() - started
 
 
 def _size(documents: Sequence[Document]) -> int:

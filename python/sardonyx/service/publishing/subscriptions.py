@@ -45,7 +45,7 @@ class LiveSubscriptions:
         """The filters that use look-ups; `broker` has all others."""
         self.with_lookups.refresh()
         self.broker.notification_ids = store.notification_ids
-        self._store = store
+        self.store = store
         self._settings = settings
         self._updating = threading.Lock()
         self._saved = self.index.version
@@ -84,9 +84,9 @@ class LiveSubscriptions:
 
     def follow(self) -> None:
         """Apply what other processes changed."""
-        if (version := self._store.version) != self.index.version or self.with_lookups.is_behind(version):
+        if (version := self.store.version) != self.index.version or self.with_lookups.is_behind(version):
             self.refresh()
-        if installation_lags(self._store):
+        if installation_lags(self.store):
             with self._updating:
                 self._update_database()
 
@@ -96,7 +96,7 @@ class LiveSubscriptions:
         The change is stored already, so a failure is not raised: `follow` retries, and its errors are logged.
         """
         try:
-            if not installation_lags(self._store):
+            if not installation_lags(self.store):
                 return ()
             if not self._updating.acquire(timeout=_UPDATE_SECONDS):
                 raise TimeoutError("another update is running")
@@ -116,7 +116,7 @@ class LiveSubscriptions:
 
     def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
         """A warning if in-database matching cannot decide this subscription, or any of a scope."""
-        letters = undecidable_in_database(self._store, subscription_id)
+        letters = undecidable_in_database(self.store, subscription_id)
         letters = [scope.record(each) for each in letters if str(each.subscription_id).startswith(scope.prefix)]
         more = f" (and {len(letters) - 1:,} more in the store)" if len(letters) > 1 else ""
         return tuple(f"subscription {each.subscription_id!r}{more}: {each.message}" for each in letters[:1])
@@ -124,7 +124,7 @@ class LiveSubscriptions:
     def _update_database(self, patience: float = 3600) -> None:
         from sardonyx.relational import update  # slow to import, and rarely needed
 
-        update(self._store, patience=patience)
+        update(self.store, patience=patience)
 
     def save(self) -> None:
         """Write the index for the next start, if it changed."""

@@ -47,7 +47,7 @@ class Exporter:
         await asyncio.to_thread(outbox.recover, *await call(self._open))
         size, checked_at = _MOST, time.monotonic()
         while True:
-            self._service.exported_up_to = outbox.cursor
+            self._service.stages.exported_up_to = outbox.cursor
             batch = await asyncio.to_thread(outbox.next, size)
             letter = None
             if own := [each for each in batch if each.is_own]:

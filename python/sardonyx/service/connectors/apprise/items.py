@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 from xml.etree.ElementTree import fromstring
 
-from sardonyx.service.accounts.account import Account
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.delivery.facts import facts_of, written
 from sardonyx.service.delivery.log import Entry, as_fields
 from sardonyx.service.delivery.text import readable
 from sardonyx.store.scope import NOTICES
+
+if TYPE_CHECKING:
+    from sardonyx.service.accounts.account import Account
 
 __all__ = ["item_of"]
 
@@ -34,10 +37,10 @@ def item_of(account_of: Callable[[str], Account], entry: Entry) -> Item:
     text = readable(shown.result) if shown.result else own or ("" if facts.title else readable(payload))
     link = (facts.link or "").strip()
     if not (_LINK.fullmatch(link) and link.isprintable()):
-        link = "" if shown.document is None else f"{account.service.channels.base_url}/documents/{shown.document}"
+        link = "" if shown.document is None else f"{account.stages.channels.base_url}/documents/{shown.document}"
     title = facts.title or f"{shown.subscription_id}: {shown.document_id}"
     if facts.end is not None and not facts.is_cancellation:
-        has_expired = facts.end <= account.service.clock.now()
+        has_expired = facts.end <= account.stages.clock.now()
         title = f"Expired: {title}" if has_expired else title
         if not shown.result:
             # First, because texts are shortened at their end.

@@ -1,0 +1,23 @@
+"""Attributes that `Service` had in earlier releases, and that its stages have now."""
+
+from __future__ import annotations
+
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
+
+_MOVED = {
+    **dict.fromkeys(("joins", "notices", "population", "tenant_joins"), "stages.publishing"),
+    **dict.fromkeys(("changing_endpoints", "channels", "clusters", "disconnected", "exported_up_to"), "stages"),
+    **dict.fromkeys(("identity", "open_streams", "site"), "stages"),
+}
+
+
+class OldService:
+    """A base class of `Service`."""
+
+    if not TYPE_CHECKING:  # type checkers would accept any name
+
+        def __getattr__(self, name: str) -> Any:
+            if name not in _MOVED:
+                raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+            return attrgetter(f"{_MOVED[name]}.{name}")(self)

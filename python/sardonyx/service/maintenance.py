@@ -1,0 +1,114 @@
+"""`Maintenance`: the work that a service repeats in the background."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.wiring import Stages
+from sardonyx.store import notifications
+from sardonyx.store.db.fence import DisplacedError
+from sardonyx.store.maintenance import retention
+from sardonyx.store.maintenance.counting import count_matches, mark_reported, silent
+
+__all__ = ["Maintenance"]
+
+_LONGEST_PAUSE_SECONDS = 30.0
+_logger = logging.getLogger("sardonyx")
+
+
+class Maintenance:
+    """For the event loop."""
+
+    def __init__(self, stages: Stages) -> None:
+        self._stages, self._store, self._log, self._publishing = stages, stages.store, stages.log, stages.publishing
+        self._counting = asyncio.Lock()
+        self._was_stuck = False
+
+    async def run(self, keep_claim: Callable[[], Awaitable[None]]) -> None:
+        """Repeat each job at its interval, until this is cancelled."""
+        await asyncio.gather(
+            # Retried often: after an outage the stall must end before a standby tries the lock.
+            _every(0.2, "writing queued notifications", self.write_batches, longest_pause=1),
+            _every(1, "reporting stalls", self._log_stalls),
+            _every(1, "the checkpoint", lambda: asyncio.to_thread(self._store.checkpoint)),
+            _every(1, "following subscriptions", lambda: asyncio.to_thread(self._publishing.follow)),
+            _every(1, "reporting suspensions", self._publishing.notices.report_suspensions),
+            _every(5, "matching delayed subscriptions", self.match_waiting),
+            _every(1, "checking the lock", keep_claim),
+            _every(60, "counting matches", self.watch),
+            _every(600, "retention and saving state", self.tidy),
+            return_exceptions=True,  # so that a cancelled run ends only when all jobs have
+        )
+
+    async def _log_stalls(self) -> None:
+        reason = self._log.stalls.reason()
+        if reason is not None and not self._was_stuck:
+            _logger.error("not ready: %s", reason)
+        elif reason is None and self._was_stuck:
+            _logger.warning("delivery is no longer stuck")
+        self._was_stuck = reason is not None
+
+    async def write_batches(self) -> None:
+        """Make rows of the notifications of documents that very many subscriptions match."""
+        while await self._log.stalls.run("writing queued notifications", notifications.flush_next, self._store):
+            self._log.look()
+
+    async def match_waiting(self) -> None:
+        """Make the notifications of subscriptions that accept a delay, when it is over."""
+        await asyncio.to_thread(self._publishing.delayed.match_waiting)
+        self._log.look()
+
+    async def watch(self, *, learnt: bool = False) -> None:
+        """Count matches, and tell the owners of subscriptions that nothing matches any more."""
+        if self._stages.is_displaced:
+            return
+        # A second count would take the first for one that was interrupted, and add the same matches again.
+        async with self._counting:
+            while await asyncio.to_thread(count_matches, self._store, self._log.end, can_wait=not learnt):
+                pass
+        now = self._stages.clock.now()
+        for silence in await asyncio.to_thread(silent, self._store, now, learnt=learnt):
+            await self._publishing.notices.about_silence(silence)
+            await asyncio.to_thread(mark_reported, self._store, silence, now)
+
+    async def tidy(self) -> None:
+        """Delete what is too old, look for unusual silence, and save the index."""
+        stages = self._stages
+        gaps: dict[str, int] = {}
+        keep_days = {name: stream.keep_days for name, stream in stages.settings.streams.items()}
+        try:
+            await asyncio.to_thread(
+                retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, stages.exported_up_to
+            )
+        finally:
+            for name in gaps:
+                _logger.warning(
+                    "retention deleted notifications that the endpoint %s had not received; it is sent a gap", name
+                )
+                await stages.delivery.change(name)
+        await self.watch(learnt=True)
+        await asyncio.to_thread(self._publishing.save)
+        stages.tenants.strikes.expire()
+
+
+async def _every(
+    seconds: float, name: str, work: Callable[[], Awaitable[object]], longest_pause: float = _LONGEST_PAUSE_SECONDS
+) -> None:
+    """Do something again and again; an error is logged, and the next time comes, later after each further error."""
+    backoff, failures, wait = Backoff(2 * seconds, max(seconds, longest_pause)), 0, seconds
+    while True:
+        await asyncio.sleep(wait)
+        try:
+            await work()
+        except DisplacedError:
+            return
+        except Exception as error:
+            failures += 1
+            wait = backoff.seconds(failures)
+            # A database may be away for a night: only the first time says where it happened.
+            _logger.error("maintenance failed (%s); retrying in %g s: %s", name, wait, error, exc_info=failures == 1)
+        else:
+            failures, wait = 0, seconds

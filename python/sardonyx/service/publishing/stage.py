@@ -1,0 +1,180 @@
+"""`Publishing`: the stage between intake and the log."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import shutil
+import threading
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+
+from sardonyx.model import Document
+from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.delayed import DelayedMatching
+from sardonyx.service.publishing.notices import Notices
+from sardonyx.service.publishing.publisher import OnCommit, Publisher
+from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.tenants.budgets import FairMatcher
+from sardonyx.service.tenants.registry import Tenants
+from sardonyx.store import Store
+from sardonyx.store.join_state import JoinMemory
+from sardonyx.store.maintenance.opening import start_id_rule
+from sardonyx.store.matching import Matches
+from sardonyx.store.records import Published
+
+__all__ = ["Publishing"]
+
+_ROOM_BYTES = 100 * 1024 * 1024
+"""With less room on the disk nothing is published."""
+_RESULT_COPIES_BYTES = 64 * 1024 * 1024
+_TICK = timedelta(microseconds=1)
+
+
+class Publishing:
+    """Takes documents, and keeps subscriptions and joins current.
+
+    It works with stored ids, and checks no rights. Its synchronous methods are thread-safe, and may block.
+    """
+
+    def __init__(
+        self, store: Store, settings: ServiceSettings, tenants: Tenants, clock: Clock, on_commit: OnCommit,
+        *, is_claimed: bool,
+    ) -> None:  # fmt: skip
+        """Load subscriptions and joins. Unless the store `is_claimed`, another process may be serving it."""
+        self.store, self.settings, self.tenants, self.clock = store, settings, tenants, clock
+        # Recorded once it delivers or publishes: another process may be serving, with another rule.
+        self._has_new_rule = start_id_rule(store, records=is_claimed)
+        limit = settings.result_copies_bytes
+        copies_bytes = _RESULT_COPIES_BYTES if limit is None and settings.store is None else limit
+        self.population = population = LiveSubscriptions(store, settings)
+        self.notices = Notices(store, tenants, clock, self._enqueue)
+        self.delayed = DelayedMatching(population, tenants, self.notices, settings.broker, copies_bytes)
+        self.tenant_joins = TenantJoins(store, tenants)
+        self.joins = JoinMemory(store, population.index, settings.data / "joins")
+        self.joins.restore()
+        self._publisher = Publisher(
+            population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, copies_bytes, on_commit
+        )
+        self._following, self._followed = threading.Lock(), population.index.version
+        self._last_arrival = clock.now() - _TICK
+        self._free, self._free_until = 0, 0.0
+
+    def take_over(self) -> None:
+        """After the store has been claimed, load what another process may have changed while it served."""
+        self._has_new_rule = start_id_rule(self.store, records=True)
+        if self.settings.is_postgresql:
+            self.population.refresh()
+            self._publisher.between(self.joins.restore)
+            self._follow_tenants(self.tenants.load(self.store))
+            self._publisher.between(lambda: self.tenant_joins.reload(()))
+
+    def save(self) -> None:
+        """Write the index and the state of all joins, so that the next start has little to replay."""
+        self.population.save()
+        self._publisher.between(self.joins.save)
+        self.save_tenant_joins()
+
+    async def close(self) -> None:
+        """Wait until the accepted documents are written, and save the state of joins."""
+        await self._publisher.close()
+
+    async def accept(self, documents: Sequence[Document]) -> list[Published]:
+        """Publish documents, whatever their streams. Raises `OSError` for a full disk, and `BusyError`."""
+        if self.free_bytes() < _ROOM_BYTES:
+            await asyncio.to_thread(self.check_room)
+        if self._has_new_rule:
+            self._has_new_rule = start_id_rule(self.store, records=True)
+        return await self._enqueue(documents)
+
+    async def _enqueue(
+        self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
+    ) -> list[Published]:
+        has_joins = self.joins.is_used or self.tenant_joins.is_used
+        return await self._publisher.publish(self._dated(documents) if has_joins else documents, also)
+
+    def match_envelope(self, documents: Sequence[Document]) -> Matches:
+        """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
+        version = self.population.index.version
+
+        def withhold(due: dict[str, str]) -> None:
+            self.notices.suspend(due, version)
+            self.population.refresh()
+
+        fair = FairMatcher(
+            self.population.broker,
+            self.tenants,
+            withhold,
+            counts=lambda _, each: each is documents[0],
+            only_filters=True,
+        )
+        return fair(documents)
+
+    def _dated(self, documents: Sequence[Document]) -> list[Document]:
+        """Documents with the time of their arrival, if they say none: after a restart joins need it again."""
+        said, now = self.settings.broker.joins.timestamps or {}, self.clock.now()
+        if self._last_arrival - now > self.settings.broker.joins.ahead:
+            self._last_arrival = now - _TICK  # the clock was wrong, and has been set back
+        dated = list(documents)
+        for place, each in enumerate(dated):
+            if each.timestamp is None and each.stream not in said:
+                # FOLLOWED BY needs a strictly later time.
+                self._last_arrival = max(now, self._last_arrival + _TICK)
+                dated[place] = replace(each, timestamp=self._last_arrival)
+        return dated
+
+    def check_room(self) -> None:
+        """Raise `OSError` if the disk is nearly full."""
+        # What is left is for those who wait for their notifications. The file of SQLite never becomes smaller: where
+        # old documents were deleted, new ones have room.
+        free = self.free_bytes()
+        if free < _ROOM_BYTES and free + self.store.reusable_bytes() < _ROOM_BYTES:
+            raise OSError(errno.ENOSPC, f"the disk of {self.settings.data} is nearly full")
+
+    def free_bytes(self) -> int:
+        """Free space on the disk of the data folder, at most 20 ms old: every publish request asks."""
+        if (now := time.monotonic()) >= self._free_until:
+            self._free, self._free_until = shutil.disk_usage(self.settings.data).free, now + 0.02
+        return self._free
+
+    def refresh(self, prefixes: Iterable[str] = ()) -> None:
+        """Match with the subscriptions as they are now, and with the new quotas of some tenants.
+
+        Joins that are new have met no earlier document.
+        """
+        self.population.refresh()
+        self._save_changed_joins()
+        self._follow_tenants(prefixes)
+
+    def follow(self) -> None:
+        """Apply what other processes changed, and suspend tenants' joins whose state is too large."""
+        self.population.follow()
+        self._save_changed_joins()
+        self._follow_tenants()
+        if overdrawn := self.tenant_joins.measure():
+            self.notices.suspend(overdrawn, None)
+            self.refresh()
+
+    def _follow_tenants(self, prefixes: Iterable[str] = ()) -> None:
+        with self._following:
+            version, changed = self.population.index.version, set(prefixes)
+            if self.tenants and version != self._followed:
+                changed.update(self.tenant_joins.changed(self._followed))
+            if changed:
+                self._publisher.between(lambda: self.tenant_joins.reload(changed))
+            self._followed = version
+
+    def save_tenant_joins(self) -> None:
+        """Write the snapshots that are outdated."""
+        for prefixes in self.tenant_joins.unsaved():  # documents are published in between
+            self._publisher.between(partial(self.tenant_joins.save, prefixes))
+        self._publisher.between(self.tenant_joins.advance)
+
+    def _save_changed_joins(self) -> None:
+        if self.joins.is_outdated:
+            self._publisher.between(self.joins.save)

@@ -1,0 +1,112 @@
+"""`Stages`: builds the parts of a service, and connects each to the next."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.sender import Channels
+from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
+from sardonyx.service.connectors.kafka.transport import TopicWriters
+from sardonyx.service.delivery.dispatcher import Dispatcher
+from sardonyx.service.delivery.log import Log
+from sardonyx.service.intake.intake import Intake
+from sardonyx.service.metrics import Metrics
+from sardonyx.service.publishing.stage import Publishing
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.tenants.keys import Keys, read_key_file
+from sardonyx.service.tenants.registry import Tenants
+from sardonyx.store import suspension
+from sardonyx.store.delivery.claim import Claim
+from sardonyx.store.delivery.lock import ServiceLock
+from sardonyx.store.maintenance.opening import open_store
+from sardonyx.store.reading import search
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import Published
+
+__all__ = ["Stages"]
+
+
+class Stages:
+    """What all accounts of a service share: intake, publishing, the log and delivery, over one store.
+
+    The stages work with stored ids, and check no rights.
+    """
+
+    def __init__(
+        self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None, account_of: Callable[[str], Any]
+    ) -> None:
+        """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
+        self.settings, self.clock = settings, clock
+        # Wrong settings, and a file of the user's under the name of the key, are refused before the first write.
+        read_key_file(settings.data / "key")
+        self.clusters, self.site = clusters_of(settings), site_of(settings)
+        self.channels = Channels(settings, partial(item_of, account_of))
+
+        settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.store = store = open_store(
+            settings.store_url,
+            settings.schema_name,
+            is_in_data_folder=settings.store is None,
+            notification_ids=settings.broker.notification_ids,
+        )
+        self.identity = store.identity[:12]
+        """Tells it from other services on one Kafka; a standby has the same."""
+        self.claim = None if lock is None else Claim(store, settings.data, lock)
+        search.prepare(store)
+
+        self.tenants = Tenants(store, settings, clock)
+        self.keys = Keys(store, settings, clock)
+        self.publishing = Publishing(store, settings, self.tenants, clock, self._committed, is_claimed=lock is not None)
+        population = self.publishing.population
+        self.intake = Intake(Queries(store), population, settings, self.publishing.match_envelope)
+        self.log = Log(store, self.tenants.buffers_of)
+        self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
+        self.delivery = Dispatcher(
+            store,
+            self.log,
+            clock,
+            settings,
+            self.publishing.notices.about_endpoint,
+            self.metrics.answered,
+            self.channels,
+            TopicWriters(self.clusters, self.identity),
+        )
+
+        self.disconnected: set[object] = set()
+        """The Kafka sources and parts of the site's link that do not work at present."""
+        self.exported_up_to: int | None = None
+        """With a site, the number of the last document that retention may delete."""
+        self.open_streams = 0
+        self.changing_endpoints: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """By tenant's prefix: one's slow name server holds up no other."""
+        self._add_gauges()
+
+    @property
+    def is_displaced(self) -> bool:
+        """Whether another process has taken over."""
+        return self.claim is not None and self.claim.is_lost
+
+    def _committed(self, published: Sequence[Published], seconds: float) -> None:
+        self.log.look()
+        self.metrics.published(published, seconds)
+        self.intake.count(published)
+
+    def _add_gauges(self) -> None:
+        gauge, publishing = self.metrics.gauge, self.publishing
+        gauge("sardonyx_event_streams", "Open event streams.", lambda: self.open_streams)
+        gauge("sardonyx_disk_free_bytes", "Free space on the disk of the data folder.", publishing.free_bytes)
+        gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
+        join_bytes = publishing.tenant_joins.state_bytes
+        gauge("sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", join_bytes)
+        suspended = partial(suspension.suspended, self.store)
+        gauge("sardonyx_subscriptions_suspended", "Subscriptions that are suspended.", suspended, reads_store=True)
+        with_lookups = partial(len, publishing.population.with_lookups)
+        gauge("sardonyx_subscriptions_with_lookups", "Subscriptions with look-ups.", with_lookups)
+        held_back = "For how long an open PostgreSQL transaction has held notifications back."
+        gauge("sardonyx_log_held_back_seconds", held_back, self.log.held_seconds)
