@@ -1,7 +1,10 @@
 """The compiled core: documents, the subscription index and its matchers.
 
 Private: use `sardonyx.Broker`, `sardonyx.Document` and friends. Errors are raised as the classes of
-`sardonyx.errors`. All methods release the GIL while they work and may be called from several threads.
+`sardonyx.errors`. All methods may be called from several threads, and release the GIL unless their work is brief.
+
+A single payload may be of a subclass of `bytes` or `str` whose attribute `tree` is the `Tree` that was made of it
+(`sardonyx.inputs.parsed`). Batches take `trees` beside their Arrow arrays. Trees never change an answer or an error.
 """
 
 from collections.abc import Mapping, Sequence
@@ -18,11 +21,13 @@ __all__ = [
     "JoinPlan",
     "JoinSegment",
     "JoinState",
+    "Parser",
     "PathSet",
     "Projection",
     "Readings",
     "Restructuring",
     "Splitter",
+    "Tree",
     "View",
     "__version__",
     "check",
@@ -33,9 +38,11 @@ __all__ = [
     "evaluate_xpath3",
     "evaluate_xquery",
     "notification_ids",
+    "parse_count",
     "parse_timestamp",
     "release_memory",
     "selected_parts",
+    "tree_bytes",
 ]
 
 __version__: str
@@ -92,12 +99,35 @@ def container_format(head: bytes) -> str | None:
     """`gzip`, `bzip2`, `xz`, `zstd`, `lz4`, `zip`, `tar`, `7z`, `rar` or None, by the first 512 bytes of a file."""
 
 @final
+class Tree:
+    """What parsing a document gave: its tree, or an error. It serves under the same limits, a tree under wider ones."""
+
+@final
+class Parser:
+    """Makes trees within the strictest of two sets of limits, so that they serve under both."""
+
+    def __new__(cls, limits: Mapping[str, int | str], other_limits: Mapping[str, int | str]) -> Parser: ...
+    def parse(self, payload: bytes | str) -> Tree | None:
+        """None for a payload of more than 4 MiB, and if all trees of the process would take more than 64 MiB."""
+
+def parse_count() -> int:
+    """How many times this process has parsed a document, well-formed or not."""
+
+def tree_bytes() -> int:
+    """The memory of all `Tree` objects of this process."""
+
+@final
 class Document:
     """A parsed document, read-only."""
 
     @staticmethod
-    def parse(payload: bytes | str, limits: Mapping[str, int | str] | None = None) -> Document:
-        """Parse; raises `NotWellFormedError`, `EncodingError` or `LimitError`."""
+    def parse(
+        payload: bytes | str, limits: Mapping[str, int | str] | None = None, original: bytes | str | None = None
+    ) -> Document:
+        """Parse; raises `NotWellFormedError`, `EncodingError` or `LimitError`.
+
+        `original` is the same document in another encoding; if it carries a tree, that tree is taken.
+        """
     @property
     def node_count(self) -> int: ...
     @property
@@ -239,6 +269,7 @@ class Index:
         sharing: int = 1,
         routing: Index | None = None,
         arrivals_us: Any | None = None,
+        trees: Sequence[Tree | None] | None = None,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
 
@@ -249,14 +280,23 @@ class Index:
         payload is an error of kind `missing_payload`. With `sharing` each document may cost one part of so many.
         With `routing` there is a third batch, of the same pass over the documents: `document` and `subscription_id` of
         what `routing.route_batch` gives, those that could not be evaluated among them. `arrivals_us` is one
-        `arrival_us` for all, or an int64 array; the clock is read once, for those that have none.
+        `arrival_us` for all, or an int64 array; the clock is read once, for those that have none. A document with
+        an entry in `trees` is not parsed again.
         """
-    def route_batch(self, payloads: Any, streams: Any | None = None, threads: int = 1) -> tuple[Any, Any]:
+    def route_batch(
+        self,
+        payloads: Any,
+        streams: Any | None = None,
+        threads: int = 1,
+        trees: Sequence[Tree | None] | None = None,
+        keep_trees: bool = False,
+    ) -> tuple[Any, ...]:
         """Which targets want documents: tables as those of `match_batch`, with one match of each target.
 
         A target is what many filters lead to. Its name is what stands before the first line feed of their ids. The
         search for a target ends with the first filter that is satisfied, which is the one in the table. A target that
         has none, but a filter that could not be evaluated, is in the errors once. Other languages are not looked at.
+        With `keep_trees` a dict follows: by row, the trees of the documents with such a filter, as far as they fit.
         """
     def explain(
         self, subscription_id: str, payload: bytes | str, stream: str | None = None, arrival_us: int | None = None
@@ -360,6 +400,9 @@ class View:
     @property
     def joins(self) -> int:
         """How many joins there are."""
+    @property
+    def transformations(self) -> int:
+        """How many transformations there are."""
 
 @final
 class Readings:
@@ -371,7 +414,12 @@ class Readings:
     def __new__(cls, index: Index, subscription_id: str | None = None) -> Readings: ...
     def __bool__(self) -> bool: ...
     def unreadable(
-        self, payloads: Any, streams: Any = None, threads: int = 1, arrivals_us: Any = None
+        self,
+        payloads: Any,
+        streams: Any = None,
+        threads: int = 1,
+        arrivals_us: Any = None,
+        trees: Sequence[Tree | None] | None = None,
     ) -> list[tuple[int, list[tuple[str, str, int, list[tuple[str, str, str | None]], list[str]]], bool]]:
         """For each document with findings: its row, its unreadable values, and whether the search was cut short.
 
@@ -480,11 +528,12 @@ class JoinState:
         threads: int = 1,
         arrivals_us: Sequence[int] | None = None,
         now_us: Any | None = None,
+        trees: Sequence[Tree | None] | None = None,
     ) -> dict[str, Any]:
         """Join documents, each as a batch of its own or all together.
 
         `arrivals_us` says when each arrived; without it none is too far ahead. `now_us` is what
-        `current-dateTime()` is in the results that they complete, given as to `Index.match_batch`.
+        `current-dateTime()` is in the results that they complete; it and `trees` are as for `Index.match_batch`.
 
         Keys: record batches `notifications` (`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`,
         `timestamp_us`, `result`), `derived` (`document`, `stream`, `document_id`, `timestamp_us`, `payload`) and

@@ -479,7 +479,7 @@ class Broker(OldBroker):
         parts = []
         for part in batch.parts:
             given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *wanted = self._index.match_batch(*given)
+            matches, errors, *wanted = self._index.match_batch(*given, part.trees)
             parts.append((part.start, (matches, errors)))
             if routes is not None:
                 found = pa.record_batch(matches)

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from sardonyx import _core
 from sardonyx.cli import codes, main
 from tests.support.formats import alert, atom, edxl, invoice
 
@@ -28,6 +29,14 @@ def test_match():
     found = {line["document_id"]: "error" in line for line in map(json.loads, result.stdout.splitlines())}
     assert found == {"cut.xml": True, "one.xml": False, "two.xml#1": False}
     assert "other.xml: the profile cap does not recognise <Invoice>" in result.stderr
+
+
+def test_match_parses_each_document_and_envelope_once():
+    Path("bare.xml").write_text(alert("b"))
+    before = _core.parse_count()
+    result = run("match", "--nodes", "bare.xml", "other.xml", "two.xml")
+    assert [json.loads(line)["document_id"] for line in result.stdout.splitlines()] == ["bare.xml", "two.xml#1"]
+    assert _core.parse_count() - before == 1 + 1 + 3
 
 
 def test_a_join_reads_its_time_with_the_prefixes():

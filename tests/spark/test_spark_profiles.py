@@ -4,7 +4,7 @@ import gzip
 import json
 
 import pytest
-from tests.support.formats import alert, atom, edxl
+from tests.support.formats import alert, atom, edxl, invoice
 
 from sardonyx import Limits
 from sardonyx.profiles import Profile
@@ -15,9 +15,9 @@ PAYLOADS = {"two": edxl(alert("a"), alert("b")), "one": atom(alert("c")), "bare"
 
 
 @pytest.mark.parametrize("is_stream_of_rows", [False, True])
-def test_envelopes_are_unwrapped(spark, tmp_path, is_stream_of_rows):
+def test_envelopes_are_unwrapped(spark, tmp_path, caplog, is_stream_of_rows):
     (tmp_path / "in").mkdir()
-    for name, payload in PAYLOADS.items():
+    for name, payload in (PAYLOADS | {"other": invoice()}).items():
         row = json.dumps({"document_id": name, "payload": payload})
         (tmp_path / "in" / name).write_text(row if is_stream_of_rows else payload)
     (tmp_path / "q.txt").write_text("/cap:alert")
@@ -26,7 +26,9 @@ def test_envelopes_are_unwrapped(spark, tmp_path, is_stream_of_rows):
     settings = PipelineSettings(source=source, subscriptions=str(tmp_path / "q.txt"), sink=out, checkpoint=checkpoint)
     run_pipeline(settings, spark=spark)
     found = {row.document_id: row.error is None for row in read_results(spark, out).collect()}
-    assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False}
+    assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False, "other": True}
+    (warning,) = [each for each in caplog.messages if "does not recognise" in each]
+    assert warning.startswith("other: the profile cap does not recognise <Invoice>")
 
 
 def test_compressed_envelopes_in_a_column_are_unwrapped(spark):

@@ -15,6 +15,7 @@ import click
 from sardonyx.cli import common, tables
 from sardonyx.errors import from_core
 from sardonyx.inputs.documents import FileReader
+from sardonyx.inputs.parsed import parsed
 from sardonyx.model import DeadLetter, Document
 
 if TYPE_CHECKING:
@@ -60,7 +61,8 @@ def unwrapped(
         if profile is None or isinstance(each, DeadLetter):
             yield each
         else:
-            yield from profile.documents(each, limits=reader.limits, on_warning=common.warn)
+            document = replace(each, payload=parsed(each.payload, reader.limits)) if each.payload else each
+            yield from profile.documents(document, limits=reader.limits, on_warning=common.warn)
 
 
 def read_all(

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 
 from pydantic import Field
 
+from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.inputs.splitting import split
 from sardonyx.model import Subscription
 from sardonyx.settings import Limits, Settings
@@ -45,7 +46,8 @@ class Envelope(Settings, frozen=True):
 def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits | None = None) -> list[bytes]:
     """The documents in an envelope, in UTF-8; none for an empty envelope and for any other payload.
 
-    Raises `DocumentError` for an envelope that cannot be read. Other payloads are not parsed.
+    Raises `DocumentError` for an envelope that cannot be read. Other payloads are not parsed. The documents in an
+    envelope that is `parsed` are so too.
 
     >>> parcel = Envelope(root="parcel", documents="/parcel/order")
     >>> unwrap("<parcel><label/><order n='1'/></parcel>", [parcel]), unwrap("<order/>", [parcel])
@@ -59,7 +61,7 @@ def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits |
                 payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits, max_parts=most
             )
             if documents := [fragment.payload for fragment in fragments]:
-                return documents
+                return [parsed(each, limits) for each in documents] if isinstance(payload, PARSED) else documents
     return []
 
 

@@ -7,7 +7,7 @@ import reprlib
 import uuid
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import groupby
 from typing import Any
@@ -15,7 +15,9 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from sardonyx import _core
 from sardonyx.errors import DocumentError, EncodingError, MissingPayloadError
+from sardonyx.inputs.parsed import PARSED, trees_of
 from sardonyx.model import Document, check_stream, to_microseconds
 from sardonyx.reports import ERRORS_SCHEMA, MATCHES_SCHEMA
 
@@ -39,6 +41,8 @@ class Part:
     """Their streams."""
     arrivals_us: pa.Array | int
     """The arrival of each, or one for all."""
+    trees: list[_core.Tree | None] | None = None
+    """The trees that they carry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +69,7 @@ def single(document: Document | bytes | str) -> tuple[bytes | str, str | None, s
         arrival = None if document.arrival is None else to_microseconds(document.arrival)
     else:
         payload, stream, name, arrival = document, None, None, None
-    if type(payload) is bytes:
+    if type(payload) is bytes or isinstance(payload, PARSED):
         return payload, stream, name, arrival
     if isinstance(payload, str):
         try:
@@ -146,20 +150,26 @@ def many(
     unreadable: dict[int, EncodingError] = {}
     parts: list[Part] = []
     start = 0
-    is_binary = set(map(type, payloads)) == {bytes}
-    for kind, group in [(bytes, iter(payloads))] if is_binary else groupby(payloads, key=_kind):
+    types = set(map(type, payloads))
+    kinds = {str if issubclass(each, str) else bytes if issubclass(each, bytes) else object for each in types}
+    is_uniform = len(kinds) == 1 and object not in kinds
+    for kind, group in [(kinds.pop(), iter(payloads))] if is_uniform else groupby(payloads, key=_kind):
         run = list(group)
         if kind is str:
             for row, text in enumerate(run):
                 assert isinstance(text, str)
                 try:
-                    text.encode()
+                    _ = text.isascii() or text.encode()
                 except UnicodeEncodeError as error:
                     unreadable[start + row] = _not_unicode(error)
                     run[row] = None
         array = pa.array(run, pa.string() if kind is str else pa.binary())
         parts.extend(_parts(array, start, streams, moments, now))
         start += len(run)
+    if not types.isdisjoint(PARSED):
+        parts = [
+            replace(each, trees=trees_of(payloads[each.start : each.start + len(each.payloads)])) for each in parts
+        ]
     size = sum(part.payloads.nbytes for part in parts)
     return Batch(tuple(parts), len(items), size, unreadable)
 

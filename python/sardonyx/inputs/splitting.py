@@ -14,6 +14,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError, LimitError, NotWellFormedError, from_core
+from sardonyx.inputs.parsed import PARSED
 from sardonyx.inputs.payloads import single
 from sardonyx.model import Namespaces
 from sardonyx.settings import Limits
@@ -70,7 +71,7 @@ def split(
     source = decode(payload).encode()
     room = _GROWTH * limits.document_bytes
     selection, parts = xpath if max_parts is None else f"({xpath})[position() <= {max_parts + 1}]", 0
-    for offset, text, document in _documents(source, limits, max_parts):
+    for offset, text, document in _documents(source, payload, limits, max_parts):
         extents = document.extents(selection, namespaces, limits.cost_limit)
         parts += len(extents)
         _check_parts(parts, max_parts)
@@ -92,12 +93,14 @@ def _check_parts(parts: int, max_parts: int | None) -> None:
         raise LimitError(f"it holds more than {max_parts:,} documents: raise limits.archive_members")
 
 
-def _documents(source: bytes, limits: Limits, max_parts: int | None) -> Iterator[tuple[int, bytes, _core.Document]]:
-    """Offset, text and tree of each of the concatenated documents."""
+def _documents(
+    source: bytes, payload: bytes | str, limits: Limits, max_parts: int | None
+) -> Iterator[tuple[int, bytes, _core.Document]]:
+    """Offset, text and tree of each of the concatenated documents. `source` is the `payload` in UTF-8."""
     for_core = limits.for_core()
     try:
         text = _without_encoding(source)
-        yield 0, text, _core.Document.parse(text, for_core)
+        yield 0, text, _core.Document.parse(text, for_core, payload if isinstance(payload, PARSED) else None)
         return
     except NotWellFormedError as error:
         try:

@@ -14,6 +14,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.errors import EncodingError
+from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, single
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
@@ -144,8 +145,12 @@ class JoinSession:
 
     def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
         """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
-        said = self.state.publish(index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us)
-        documents, derived, errors = arrived.documents, said["derived"], said["errors"]
+        documents = arrived.documents
+        trees = trees_of([each.payload for each in documents])
+        said = self.state.publish(
+            index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, trees
+        )
+        derived, errors = said["derived"], said["errors"]
         if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
             return Joined((), (), (), (), said["repetitions"], said["view"])
         rows = derived.to_pylist()

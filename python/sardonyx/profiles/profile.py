@@ -32,7 +32,11 @@ __all__ = ["Entry", "Example", "Facts", "Profile"]
 _FOLDER = Path(__file__).parent
 _FILE = "profile.yaml"
 _AREA_PLACES = ("area", "area_block", "geocode", "geocode_name", "part")
+_TEXT_PLACES = ("link", "summary", "instruction", "language", "end")
+"""What brief facts leave out."""
 _AREA_NODES = 100_000
+_OTHER_SPACES = "\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+"""White space to Python, but not to XPath."""
 _LOGGED_TIMES: set[tuple[object, str, str]] = set()
 """The faults of times that the log has named: profile, place and reason."""
 
@@ -61,6 +65,7 @@ class Places(Settings, frozen=True):
     title: XPaths = Field((), description="Its title; the first one present is used.")
     link: XPaths = Field((), description="A link to more; the first one present is used.")
     summary: XPaths = Field((), description="Its summary; all that are present are used.")
+    instruction: XPaths = Field((), description="The parts of `summary` that say what to do, and are shortened last.")
     end: XPaths = Field((), description="Until when it is valid; the first one present is used.")
     language: XPaths = Field((), description="The language of its summary; the first one present is used.")
     area: XPaths = Field(
@@ -123,6 +128,8 @@ class Facts:
     """The texts of `summary` with their line breaks, and without HTML."""
     language: str | None = None
     """Their language."""
+    instructions: tuple[str, ...] = ()
+    """Those of `paragraphs` that say what to do."""
 
 
 class Profile(Settings, frozen=True):
@@ -205,12 +212,12 @@ class Profile(Settings, frozen=True):
     def facts(self, payload: bytes | str, *, brief: bool = False) -> Facts:
         """What a document says of itself. Raises `DocumentError` for one that cannot be read.
 
-        `brief` is faster, and may leave out title, link, summary, paragraphs, language and end.
+        `brief` is faster, and may leave out title, link, summary, paragraphs, instructions, language and end.
         """
         reader = self._brief_reader if brief else self._facts_reader
         texts: dict[str, list[str]] = {}
         first: dict[str, str] = {}
-        types, paragraphs = [], []
+        types, paragraphs, instructions = [], [], []
         for name, step, value in reader.index.first_nodes(single(payload)[0]):
             place = name.partition(" ")[0]
             if place == "root":
@@ -220,6 +227,8 @@ class Profile(Settings, frozen=True):
                 first.setdefault(place, text)
                 if place == "summary":
                     paragraphs.append(laid_out(value))
+                elif place == "instruction":
+                    instructions.append(laid_out(value))
         sender, is_cancellation = first.get("sender"), "cancellation" in texts
         references = tuple(_references(" ".join(texts["references"]), sender)) if "references" in texts else ()
         if not brief and "title" not in first and (is_cancellation or references):
@@ -240,6 +249,7 @@ class Profile(Settings, frozen=True):
             status=first.get("status"),
             paragraphs=tuple(filter(None, paragraphs)),
             language=first.get("language", self.default_language),
+            instructions=tuple(instructions),
         )
 
     def _first_time(self, place: str, texts: dict[str, list[str]]) -> datetime | None:
@@ -272,19 +282,23 @@ class Profile(Settings, frozen=True):
         >>> [each.document_id for each in cap.documents(feed)]
         ['feed#0', 'feed#1']
         """
+        found = self._contents(document, limits)
+        for each in found:
+            if (warning := self.mismatch(each.payload or b"")) is not None:
+                (on_warning or logging.getLogger("sardonyx").warning)(f"{each.document_id}: {warning}")
+        return found
+
+    def _contents(self, document: Document, limits: Limits | None) -> list[Document]:
+        """As `documents`, without the warnings."""
         try:
             contents = self.unwrap(document.payload or b"", limits)
         except DocumentError:
             return [document]
         name = document.document_id
-        found = [
+        return [
             replace(document, document_id=f"{name}#{number}" if len(contents) > 1 else name, payload=content)
             for number, content in enumerate(contents)
         ] or [document]
-        for each in found:
-            if (warning := self.mismatch(each.payload or b"")) is not None:
-                (on_warning or logging.getLogger("sardonyx").warning)(f"{each.document_id}: {warning}")
-        return found
 
     def unwrap(self, payload: bytes | str, limits: Limits | None = None) -> list[bytes]:
         """The contents of an envelope, in UTF-8; none unless the payload is one, with a document of this format in it.
@@ -301,6 +315,16 @@ class Profile(Settings, frozen=True):
                 return None
         except DocumentError:
             return None
+        return self._other_format(payload)
+
+    def _format_filters(self) -> Sequence[str]:
+        """Filters of which a document satisfies one exactly if `Facts.is_recognised`."""
+        places = self.document
+        stated = (*places.id, *(places.title if self.feed else ()))
+        return places.root or [f"normalize-space(translate({each}, '{_OTHER_SPACES}', ''))" for each in stated]
+
+    def _other_format(self, payload: bytes | str) -> str:
+        """The warning for a document that is not recognised."""
         root = root_name(payload) or "?"
         is_envelope = any(each.root == root for each in self.envelopes)
         advice = (
@@ -353,7 +377,7 @@ class Profile(Settings, frozen=True):
 
     @cached_property
     def _brief_reader(self) -> Broker:
-        unread = (*_AREA_PLACES, "link", "summary", "language", "end", *(() if self.feed else ("title",)))
+        unread = (*_AREA_PLACES, *_TEXT_PLACES, *(() if self.feed else ("title",)))
         return self._reader([place for place in Places.model_fields if place not in unread], 1)
 
     @cached_property

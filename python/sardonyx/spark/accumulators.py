@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
 from typing import Any
 
-import pyarrow as pa
 from pyspark import Accumulator, AccumulatorParam, SparkContext
 from pyspark.sql import SparkSession
 
@@ -26,7 +25,7 @@ TASK_WARNINGS = 20
 _REMEMBERED = 1000
 _LOG = logging.getLogger("sardonyx")
 
-ArrowFunction = Callable[[Iterable[pa.RecordBatch]], Iterator[pa.RecordBatch]]
+ArrowFunction = Callable[[Iterable[Any]], Iterator[Any]]
 
 
 class _Extending(AccumulatorParam[Any]):
@@ -44,7 +43,7 @@ def collector(context: SparkContext, target: Any) -> Accumulator[Any]:
 
 
 def logging_on_driver(function: ArrowFunction, spark: SparkSession) -> ArrowFunction:
-    """A function for `mapInArrow` whose warnings reach the driver's logger `sardonyx`, not only an executor's file.
+    """A function of a task's batches whose warnings reach the driver's logger `sardonyx`, not only an executor's file.
 
     Returns the function itself on Spark Connect, which has no accumulators.
     """
@@ -86,9 +85,7 @@ class _TaskLog(logging.Handler):
             self.omitted += 1
 
 
-def _relayed(
-    function: ArrowFunction, warnings: Accumulator[Any], scope: str, batches: Iterable[pa.RecordBatch]
-) -> Iterator[pa.RecordBatch]:
+def _relayed(function: ArrowFunction, warnings: Accumulator[Any], scope: str, batches: Iterable[Any]) -> Iterator[Any]:
     log = _TaskLog()
     _LOG.addHandler(log)
     try:

@@ -103,7 +103,7 @@ class UnreadableTally:
         if not self._readings:
             return
         for part in payloads.many(documents, None, arrival).parts:
-            findings = self._readings.unreadable(part.payloads, part.streams, threads, part.arrivals_us)
+            findings = self._readings.unreadable(part.payloads, part.streams, threads, part.arrivals_us, part.trees)
             for row, groups, is_cut_short in findings:
                 document = documents[part.start + row]
                 document_id = document.document_id if isinstance(document, Document) else None

@@ -9,7 +9,8 @@ use arrow_pyarrow::{FromPyArrow, Table, ToPyArrow};
 use arrow_schema::DataType;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
-use sardonyx_core::matcher::{Content, DocumentInput};
+use sardonyx_core::document::Content;
+use sardonyx_core::matcher::DocumentInput;
 
 /// The chunks of a column that Python gives: a `pyarrow.Array` or `ChunkedArray`, or any other array with the Arrow C
 /// data interface.
@@ -149,7 +150,7 @@ impl<'a> Payloads<'a> {
 
     /// The document in a row.
     pub(crate) fn get(&self, row: usize, stream: Option<&'a str>) -> Row<'a> {
-        let present = |content| Row::Present(DocumentInput { content, stream, now: 0 });
+        let present = |content| Row::Present(DocumentInput { content, parsed: None, stream, now: 0 });
         let binary = |bytes: &'a [u8]| present(Content::Bytes(bytes));
         let text = |bytes: &'a [u8]| match simdutf8::compat::from_utf8(bytes) {
             Ok(text) => present(Content::Text(text)),

@@ -133,10 +133,18 @@ impl Document {
 #[pymethods]
 impl Document {
     #[staticmethod]
-    #[pyo3(signature = (payload, limits=None))]
-    fn parse(py: Python<'_>, payload: Payload, limits: Option<&Bound<'_, PyMapping>>) -> PyResult<Document> {
+    #[pyo3(signature = (payload, limits=None, original=None))]
+    fn parse(
+        py: Python<'_>,
+        payload: Payload,
+        limits: Option<&Bound<'_, PyMapping>>,
+        original: Option<Payload>,
+    ) -> PyResult<Document> {
         let limits = AllLimits::read(limits)?;
-        let tree = work(py, || payload.parse(&limits.document))?;
+        let tree = work(py, || match &original {
+            Some(original) => payload.parse_as(original, &limits.document),
+            None => payload.parse(&limits.document),
+        })?;
         Ok(Document { tree, payload })
     }
 

@@ -176,7 +176,15 @@ impl From<std::io::Error> for Failed {
 
 /// Runs work without the GIL. No panic crosses the border: one is reported as an error of kind `internal`.
 pub(crate) fn work<T: Send>(py: Python<'_>, work: impl FnOnce() -> Result<T, Failed> + Send) -> PyResult<T> {
-    let outcome = py.detach(|| catch_unwind(AssertUnwindSafe(work)));
+    reported(py, py.detach(|| catch_unwind(AssertUnwindSafe(work))))
+}
+
+/// As [`work`], but with the GIL, for work of a few microseconds.
+pub(crate) fn brief_work<T>(py: Python<'_>, work: impl FnOnce() -> Result<T, Failed>) -> PyResult<T> {
+    reported(py, catch_unwind(AssertUnwindSafe(work)))
+}
+
+fn reported<T>(py: Python<'_>, outcome: std::thread::Result<Result<T, Failed>>) -> PyResult<T> {
     match outcome {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(Failed::Core(fields))) => Err(fields.raise(py)),

@@ -1,11 +1,9 @@
 //! `Index`: a population of subscriptions and its matchers.
 
-mod extraction;
 mod matching;
 pub(crate) mod parts;
 pub(crate) mod readings;
 
-use self::extraction::FirstNode;
 use self::matching::Named;
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
@@ -17,14 +15,16 @@ use crate::memory;
 use crate::parsers::Parsers;
 use crate::registration::{self, Columns, One};
 use crate::settings::{AllLimits, GivenSchema, Payload, cost_limit_or_default, schema, with_schema, xpush_settings};
+use crate::trees::{self, Tree, Trees};
 use arrow_array::{Array, ArrayRef, StringArray};
 use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyList, PyMapping, PyTuple};
+use pyo3::types::{IntoPyDict, PyDict, PyList, PyMapping, PyTuple};
 use sardonyx_core::index::Segment;
 use sardonyx_core::index::groups::largest_groups;
 use sardonyx_core::index::memory::Memory;
+use sardonyx_core::matcher::{FirstNode, FirstNodes};
 use sardonyx_core::population::SnapshotSegment;
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_core::transform::explain;
@@ -36,6 +36,7 @@ use sardonyx_core::xpath::parser::{Parser, QueryLimits, StaticContext};
 use sardonyx_core::xpath::symbols::Symbols;
 use std::borrow::Cow;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Parses a filter.
@@ -69,6 +70,7 @@ pub(crate) struct Index {
     matchers: Matchers,
     limits: AllLimits,
     parsers: Parsers,
+    first_nodes: FirstNodes,
     origin: Option<Origin>,
     documents: AtomicU64,
 }
@@ -85,6 +87,12 @@ impl View {
     fn joins(&self) -> usize {
         self.0.joins.len()
     }
+
+    /// How many transformations there are.
+    #[getter]
+    fn transformations(&self) -> usize {
+        self.0.transformations.len()
+    }
 }
 
 /// Documents as Python gives them.
@@ -92,11 +100,12 @@ struct Batch {
     payloads: Vec<ArrayRef>,
     streams: Option<Vec<ArrayRef>>,
     arrivals: Option<Arrivals>,
+    trees: Option<Trees>,
 }
 
 impl Batch {
-    fn new(payloads: Chunks, streams: Option<Chunks>, arrivals: Option<Arrivals>) -> Batch {
-        Batch { payloads: payloads.0, streams: streams.map(|streams| streams.0), arrivals }
+    fn new(payloads: Chunks, streams: Option<Chunks>, arrivals: Option<Arrivals>, trees: Option<Trees>) -> Batch {
+        Batch { payloads: payloads.0, streams: streams.map(|streams| streams.0), arrivals, trees }
     }
 
     /// Does something with the documents.
@@ -115,6 +124,7 @@ impl Batch {
         }
         let mut rows = rows(&self.payloads, &names)?;
         arrivals::assign(self.arrivals.as_ref(), &mut rows)?;
+        trees::assign(self.trees.as_ref(), &mut rows)?;
         take(&rows)
     }
 }
@@ -145,7 +155,15 @@ impl Index {
         // New segments are prepared for the matcher that they are for as a rule.
         subscriptions.filters().prepare_by(matchers.inverted.preparation());
         let parsers = Parsers::new(limits.document.clone());
-        Index { subscriptions, matchers, limits, parsers, origin, documents: AtomicU64::new(0) }
+        Index {
+            subscriptions,
+            matchers,
+            limits,
+            parsers,
+            first_nodes: FirstNodes::default(),
+            origin,
+            documents: AtomicU64::new(0),
+        }
     }
 }
 
@@ -417,7 +435,11 @@ impl Index {
     }
 
     fn first_nodes(&self, py: Python<'_>, payload: Payload) -> PyResult<Vec<FirstNode>> {
-        work(py, || self.extract(&payload))
+        work(py, || {
+            let (snapshot, document) = (self.subscriptions.view().filters, self.parsers.parse(&payload, None)?);
+            let found = self.first_nodes.find(&snapshot, &document, self.cost_limit());
+            found.map_err(|failure| matching::failed(&snapshot, &failure))
+        })
     }
 
     fn view(&self) -> View {
@@ -425,7 +447,8 @@ impl Index {
     }
 
     #[pyo3(signature = (
-        payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None
+        payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
+        trees=None
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -439,9 +462,10 @@ impl Index {
         sharing: u64,
         routing: Option<&Index>,
         arrivals_us: Option<Arrivals>,
+        trees: Option<Trees>,
     ) -> PyResult<Bound<'py, PyTuple>> {
         let matcher = Matcher::named(matcher)?;
-        let batch = Batch::new(payloads, streams, arrivals_us);
+        let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let tables = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
             batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, routing))
@@ -450,20 +474,27 @@ impl Index {
         PyTuple::new(py, tables)
     }
 
-    #[pyo3(signature = (payloads, streams=None, threads=1))]
+    #[pyo3(signature = (payloads, streams=None, threads=1, trees=None, keep_trees=false))]
     fn route_batch<'py>(
         &self,
         py: Python<'py>,
         payloads: Chunks,
         streams: Option<Chunks>,
         threads: usize,
-    ) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyAny>)> {
-        let batch = Batch::new(payloads, streams, None);
-        let (matches, errors) = work(py, || {
+        trees: Option<Trees>,
+        keep_trees: bool,
+    ) -> PyResult<Bound<'py, PyTuple>> {
+        let batch = Batch::new(payloads, streams, None, trees);
+        let (matches, errors, kept) = work(py, || {
             let snapshot = self.subscriptions.view().filters;
-            batch.read(|rows| self.route_inputs(&snapshot, rows, threads))
+            batch.read(|rows| self.route_inputs(&snapshot, rows, threads, keep_trees))
         })?;
-        Ok((matches.to_pyarrow(py)?, errors.to_pyarrow(py)?))
+        let mut answer = vec![matches.to_pyarrow(py)?, errors.to_pyarrow(py)?];
+        if keep_trees {
+            let kept = kept.into_iter().map(|(row, parsed)| (row, Tree(Arc::new(parsed))));
+            answer.push(kept.into_py_dict(py)?.into_any());
+        }
+        PyTuple::new(py, answer)
     }
 
     #[pyo3(signature = (subscription_id, payload, stream=None, arrival_us=None))]

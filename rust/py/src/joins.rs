@@ -7,6 +7,7 @@ use crate::errors::{Failed, Fields, arrow_error, malformed, work};
 use crate::index::{Index, View};
 use crate::joins_explained::tables;
 use crate::matches::ErrorTable;
+use crate::trees::{self, Trees};
 use arrow_array::builder::{
     ArrayBuilder, Int64Builder, LargeBinaryBuilder, LargeStringBuilder, ListBuilder, StringBuilder, UInt32Builder,
 };
@@ -76,6 +77,7 @@ struct Columns {
     arrivals: Vec<i64>,
     /// What `current-dateTime()` is in the results that they complete.
     now: Option<Arrivals>,
+    trees: Option<Trees>,
 }
 
 impl Columns {
@@ -107,6 +109,7 @@ impl Columns {
             times,
             arrivals: Vec::new(),
             now: None,
+            trees: None,
         };
         let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
         let lengths = [
@@ -155,6 +158,7 @@ impl Columns {
             }
         }
         arrivals::assign(self.now.as_ref(), &mut documents)?;
+        trees::assign(self.trees.as_ref(), &mut documents)?;
         Ok(documents)
     }
 }
@@ -197,7 +201,7 @@ impl JoinState {
 
     /// Publishes documents; each is a batch of its own unless they are published `together`.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
-                        arrivals_us=None, now_us=None))]
+                        arrivals_us=None, now_us=None, trees=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -212,9 +216,11 @@ impl JoinState {
         threads: usize,
         arrivals_us: Option<Vec<i64>>,
         now_us: Option<Arrivals>,
+        trees: Option<Trees>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let arrivals = arrivals_us.unwrap_or_default();
-        let columns = Columns { arrivals, now: now_us, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
+        let columns =
+            Columns { arrivals, now: now_us, trees, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
         let (view, (tables, repetitions)) = work(py, || {
             let (view, outcome, errors) = self.published(
                 index,

@@ -1,6 +1,7 @@
 //! The Python border of Sardonyx: arguments, errors and Arrow in and out, nothing else.
 //!
-//! What Python sees is written down in `python/sardonyx/_core.pyi`; everything here releases the GIL while it works.
+//! What Python sees is written down in `python/sardonyx/_core.pyi`; everything here releases the GIL while it works,
+//! unless the work is known to be brief.
 
 #![deny(unsafe_code)]
 
@@ -27,6 +28,7 @@ mod restructuring;
 mod settings;
 mod splitter;
 mod transformations;
+mod trees;
 
 use pyo3::prelude::*;
 
@@ -45,6 +47,10 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<relational::PathSet>()?;
     module.add_class::<restructuring::Restructuring>()?;
     module.add_class::<splitter::Splitter>()?;
+    module.add_class::<trees::Parser>()?;
+    module.add_class::<trees::Tree>()?;
+    module.add_function(wrap_pyfunction!(trees::parse_count, module)?)?;
+    module.add_function(wrap_pyfunction!(trees::tree_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(document::decode, module)?)?;
     module.add_function(wrap_pyfunction!(document::container_format, module)?)?;
     module.add_function(wrap_pyfunction!(arrivals::parse_timestamp, module)?)?;

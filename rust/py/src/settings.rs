@@ -1,9 +1,10 @@
 //! Settings as Python gives them: a mapping of the names in `sardonyx.settings.Limits`.
 
 use crate::errors::{Failed, Fields};
+use crate::trees::Tree;
 use pyo3::prelude::*;
-use pyo3::types::PyMapping;
-use sardonyx_core::document::{Doctype, Document, Limits, Parser, Source};
+use pyo3::types::{PyBytes, PyMapping, PyString};
+use sardonyx_core::document::{Content, Doctype, Document, Limits, Parsed, Parser, Source};
 use sardonyx_core::schema::{ElementGraph, Schema};
 use sardonyx_core::xpath::parser::QueryLimits;
 use sardonyx_xpush::{Settings as XPushSettings, SiblingOrder};
@@ -116,9 +117,15 @@ pub(crate) fn schema((elements, sibling_order): GivenSchema) -> Arc<Schema> {
     Arc::new(Schema { elements: ElementGraph::new(elements), sibling_order })
 }
 
-/// A document as Python gives it.
+/// A document as Python gives it: bytes or text. A subclass of either may have the document's `tree` as an attribute.
 #[derive(Debug)]
-pub(crate) enum Payload {
+pub(crate) struct Payload {
+    given: Given,
+    parsed: Option<Arc<Parsed>>,
+}
+
+#[derive(Debug)]
+enum Given {
     Bytes(pyo3::pybacked::PyBackedBytes),
     Text(pyo3::pybacked::PyBackedStr),
 }
@@ -128,55 +135,69 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Payload {
 
     fn extract(object: Borrowed<'a, 'py, PyAny>) -> PyResult<Self> {
         // A failed extraction would build an exception for every binary payload.
-        if object.is_instance_of::<pyo3::types::PyString>()
-            && let Ok(text) = object.extract::<pyo3::pybacked::PyBackedStr>()
+        let given = if object.is_instance_of::<PyString>()
+            && let Ok(text) = object.extract()
         {
-            return Ok(Payload::Text(text));
-        }
-        match object.extract::<pyo3::pybacked::PyBackedBytes>() {
-            Ok(bytes) => Ok(Payload::Bytes(bytes)),
-            Err(_) => Err(pyo3::exceptions::PyTypeError::new_err(format!(
-                "a payload is bytes or str, not {}",
-                object.get_type().name()?
-            ))),
-        }
+            Given::Text(text)
+        } else if let Ok(bytes) = object.extract() {
+            Given::Bytes(bytes)
+        } else {
+            let message = format!("a payload is bytes or str, not {}", object.get_type().name()?);
+            return Err(pyo3::exceptions::PyTypeError::new_err(message));
+        };
+        let is_plain = object.is_exact_instance_of::<PyBytes>() || object.is_exact_instance_of::<PyString>();
+        let tree = if is_plain { None } else { object.getattr_opt(pyo3::intern!(object.py(), "tree"))? };
+        let parsed = tree.and_then(|tree| Some(tree.cast::<Tree>().ok()?.get().0.clone()));
+        Ok(Payload { given, parsed })
     }
 }
 
 impl Payload {
-    /// Parses it, as a document that arrives now.
+    /// Its tree, as that of a document that arrives now.
     pub(crate) fn parse(&self, limits: &Limits) -> Result<Document, Failed> {
         Parser::with_cached(limits, |parser| self.parse_with(parser, None))
     }
 
-    /// Parses it with a parser that may have read others before.
+    /// Its tree: the one that it brings, or else that of a parser that may have read others before.
     pub(crate) fn parse_with(&self, parser: &mut Parser, arrival: Option<i64>) -> Result<Document, Failed> {
-        let mut document = match self {
-            Payload::Bytes(bytes) => parser.parse(bytes)?,
-            Payload::Text(text) => parser.parse_str(text)?,
-        };
+        let known = self.parsed.as_ref().and_then(|parsed| parsed.outcome(parser.limits()));
+        let mut document = known.unwrap_or_else(|| parser.parse_content(self.content()))?;
         document.set_now(crate::arrivals::or_clock(arrival));
         Ok(document)
     }
 
+    /// As [`Self::parse`], for a payload that has the characters of an `original`, whose tree may serve.
+    pub(crate) fn parse_as(&self, original: &Payload, limits: &Limits) -> Result<Document, Failed> {
+        let Some(mut document) = original.parsed.as_ref().and_then(|parsed| parsed.recoded(self.len(), limits)) else {
+            return self.parse(limits);
+        };
+        document.set_now(crate::arrivals::clock());
+        Ok(document)
+    }
+
+    /// Its bytes or text.
+    pub(crate) fn content(&self) -> Content<'_> {
+        match &self.given {
+            Given::Bytes(bytes) => Content::Bytes(bytes),
+            Given::Text(text) => Content::Text(text),
+        }
+    }
+
     /// Its length in bytes.
     pub(crate) fn len(&self) -> usize {
-        match self {
-            Payload::Bytes(bytes) => bytes.len(),
-            Payload::Text(text) => text.len(),
-        }
+        self.content().byte_count()
     }
 
     /// Its decoded text, for places: these count bytes of UTF-8, and else characters.
     pub(crate) fn source(&self) -> Result<Source<'_>, Failed> {
-        Ok(match self {
-            Payload::Bytes(bytes) => {
+        Ok(match self.content() {
+            Content::Bytes(bytes) => {
                 let text = sardonyx_core::document::decode(bytes)?;
                 let in_characters = matches!(text, Cow::Owned(_));
                 let before = if in_characters { 0 } else { bytes.len() - text.len() };
                 Source { text, before, in_characters }
             }
-            Payload::Text(given) => {
+            Content::Text(given) => {
                 let text = given.strip_prefix('\u{FEFF}').unwrap_or(given);
                 Source { before: usize::from(text.len() < given.len()), in_characters: true, ..Source::from(text) }
             }

@@ -12,6 +12,7 @@ document:
   title: [/cap:alert/cap:info/cap:headline, /cap:alert/cap:info/cap:event, /cap:alert/cap:note]
   link: /cap:alert/cap:info/cap:web
   summary: [/cap:alert/cap:info/cap:description, /cap:alert/cap:info/cap:instruction, /cap:alert/cap:info/cap:area/cap:areaDesc]
+  instruction: /cap:alert/cap:info/cap:instruction
   language: /cap:alert/cap:info/cap:language
   end: /cap:alert/cap:info/cap:expires
   area: [/cap:alert/cap:info/cap:area/cap:polygon, /cap:alert/cap:info/cap:area/cap:circle]

@@ -145,7 +145,7 @@ def _copies(document: Document, profile: Profile, settings: BrokerSettings) -> l
     payload = single(document)[0]
     text = payload if isinstance(payload, str) else _core.decode(payload)
     (path,) = profile.document.part
-    extents = _core.Document.parse(text, settings.limits.for_core()).extents(path, profile.prefixes())
+    extents = _core.Document.parse(text, settings.limits.for_core(), payload).extents(path, profile.prefixes())
     spans = [each for each in extents if each is not None]
     ends = [0, *(end for _, end in spans)]
     if len(spans) < len(extents) or any(start < end for (start, _), end in zip(spans, ends, strict=False)):

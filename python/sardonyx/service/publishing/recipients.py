@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from itertools import chain
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
+from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import DeadLetter, Document, Subscription
+from sardonyx.profiles import Profile
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import Areas, DocumentArea, select
 from sardonyx.service.publishing.identity import Incoming, causal_order, incoming
@@ -24,38 +26,46 @@ from sardonyx.store.waiting import Delayed
 __all__ = ["DraftRecipient", "Recipients"]
 
 
-def _in_area(
-    references: References,
-    document: Document,
-    number: int | None,
-    ids: Sequence[str],
-    areas: Areas,
-    selector: PartSelector,
-) -> tuple[Sequence[str], list[DeadLetter]]:
-    """The subscriptions whose area a document touches, and the dead letters of those that are undecided."""
-    profile = references.streams.profile(document.stream) if areas.shapes else None
-    undecided: list[DeadLetter] = []
-    if profile is None:
-        return ids, undecided
+class _AreaTest:
+    """Tests subscriptions against the area of one document, which is read at most once.
 
-    def warn(remark: str) -> None:
-        if number is None:  # only backtests and `explain` give a number
-            advice = "check the settings `geocodes` and `geocode_properties`" if "`geocodes`" in remark else ""
-            references.streams.warn(document, "area", remark, advice)
+    Only backtests and `explain` give the document's `number`, and they log nothing.
+    """
 
-    def locate() -> DocumentArea:
-        area = references.area(profile, document, number)
-        if area.unresolved:
-            warn(area.unresolved)
-        return area
+    def __init__(self, references: References, document: Document, number: int | None = None) -> None:
+        self._references, self._document, self._number = references, document, number
+        self._area: DocumentArea | None = None
+        self.undecided: list[DeadLetter] = []
+        """The dead letters of the subscriptions that were left out because a limit kept their parts unknown."""
 
-    def report(letter: DeadLetter) -> None:
+    def touching(self, ids: Sequence[str], areas: Areas, selector: PartSelector) -> Sequence[str]:
+        """The subscriptions without an area, and those whose area the document touches."""
+        streams, document = self._references.streams, self._document
+        if areas.shapes.keys().isdisjoint(ids) or (profile := streams.profile(document.stream)) is None:
+            return ids
+        if document.payload and not isinstance(document.payload, PARSED):  # it was read from the store
+            self._document = replace(document, payload=parsed(document.payload, streams.settings.broker.limits))
+        return select(
+            self._document, profile, ids, areas, selector, partial(self._locate, profile), report=self._report
+        )
+
+    def _locate(self, profile: Profile) -> DocumentArea:
+        if self._area is None:
+            self._area = self._references.area(profile, self._document, self._number)
+            if self._area.unresolved:
+                self._warn(self._area.unresolved)
+        return self._area
+
+    def _report(self, letter: DeadLetter) -> None:
         if letter.subscription_id is None:
-            warn(letter.message)
+            self._warn(letter.message)
         else:
-            undecided.append(letter)
+            self.undecided.append(letter)
 
-    return select(document, profile, ids, areas, selector, locate, report=report), undecided
+    def _warn(self, remark: str) -> None:
+        if self._number is None:
+            advice = "check the settings `geocodes` and `geocode_properties`" if "`geocodes`" in remark else ""
+            self._references.streams.warn(self._document, "area", remark, advice)
 
 
 class Recipients:
@@ -80,7 +90,7 @@ class Recipients:
             parents = references.of(document) if referenced else []
             for earlier in parents:
                 ids = [*ids, *self._followers(self._notified(earlier).difference(ids), document, set(matched))]
-            if parents and (elsewhere := set(matched).difference(ids)):
+            if parents and (elsewhere := set(matched).difference(ids)) and self._may_transform(elsewhere):
                 # A transformation may have had no result for an update in between.
                 former = set[str]().union(*map(self._notified, references.ancestors(parents)))
                 ids = [*ids, *self._followers(filter(self._is_transformation, elsewhere & former), document, elsewhere)]
@@ -96,21 +106,28 @@ class Recipients:
         unwritten = self._unwritten.get((found.document.stream, found.document.document_id), ())
         return {*self._references.lookup.recipients(found.number), *unwritten}
 
+    def _may_transform(self, names: Iterable[str]) -> bool:
+        """False if none of some subscriptions is a transformation. A broker tells that without finding each."""
+        broker = self._selector.broker
+        return any(map(self._is_transformation, names)) if broker is None else broker.index.view().transformations > 0
+
     def _is_transformation(self, name: str) -> bool:
         return (subscription := self._find(name)) is not None and subscription.language == "xquery"
 
     def _in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
         """A delayed subscription that was changed or removed since the document came counts as it was then."""
         former = document.former if isinstance(document, Delayed) else {}
+        if not (former or self._areas.shapes):
+            return matched, []
+        test = _AreaTest(self._references, document)
         current = [name for name in matched if name not in former] if former else matched
-        ids, letters = _in_area(self._references, document, None, current, self._areas, self._selector)
-        if not former:
-            return ids, letters
-        areas = Areas()
-        areas.update({name: each.area for name, each in former.items()})
-        selector = replace(self._selector, find=lambda name: former[name].subscription, broker=None)
-        others, more = _in_area(self._references, document, None, list(former), areas, selector)
-        return [*ids, *others], letters + more
+        ids = test.touching(current, self._areas, self._selector)
+        if former:
+            areas = Areas()
+            areas.update({name: each.area for name, each in former.items()})
+            selector = replace(self._selector, find=lambda name: former[name].subscription, broker=None)
+            ids = [*ids, *test.touching(list(former), areas, selector)]
+        return ids, test.undecided
 
     def forward(self, lookup: Lookup | None = None, up_to: int = UNSTORED) -> None:
         """Once the selected notifications are written, add the updates and cancellations that overtook their alert.
@@ -227,9 +244,9 @@ class DraftRecipient:
 
     def is_in_area(self, document: Document, number: int) -> bool:
         """Whether the parts of a document that it selects may touch its area."""
-        ids = [self._draft.subscription_id]
-        told, undecided = _in_area(self._references, document, number, ids, self._areas, self._selector)
-        self.undecided = undecided[0] if undecided else None
+        test = _AreaTest(self._references, document, number)
+        told = test.touching([self._draft.subscription_id], self._areas, self._selector)
+        self.undecided = test.undecided[0] if test.undecided else None
         return bool(told)
 
     def followed(self, document: Document, number: int) -> Found | None:

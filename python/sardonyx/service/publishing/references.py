@@ -10,6 +10,7 @@ from functools import cached_property, lru_cache, partial
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
 from sardonyx.service.areas.geocodes import Geocodes
@@ -59,10 +60,11 @@ class Streams(NamedTuple):
             _logger.warning("%r in %r: %s (%d so far)", document.document_id, document.stream, message, total)
 
 
-def _read_messages(streams: Streams, stream: str | None, payload: bytes) -> list[Facts]:
+def _read_messages(streams: Streams, stream: str | None, payload: bytes | str) -> list[Facts]:
     with suppress(DocumentError):
         if profile := streams.profile(stream):
-            contents = profile.unwrap(payload, streams.settings.broker.limits)
+            payload = parsed(payload, limits := streams.settings.broker.limits)
+            contents = profile.unwrap(payload, limits)
             return [profile.facts(each, brief=True) for each in contents or [payload]]
     return []
 
@@ -79,7 +81,7 @@ class References:
         self._followed: set[str | None] = set()
 
     @cached_property
-    def _read_messages(self) -> Callable[[str | None, bytes], list[Facts]]:
+    def _read_messages(self) -> Callable[[str | None, bytes | str], list[Facts]]:
         """Many references may lead to one large envelope."""
         return lru_cache(2)(partial(_read_messages, self.streams))
 
@@ -174,7 +176,10 @@ class References:
             return []
         if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
             return [document.facts]
-        return self._read_messages(document.stream, bytes(as_bytes(document.payload)))
+        payload = document.payload
+        return self._read_messages(
+            document.stream, payload if isinstance(payload, PARSED) else bytes(as_bytes(payload))
+        )
 
     def _names_exactly(self, document: Document, other: Document) -> bool:
         """The time must agree too: a cancellation does not apply to a later alert that reuses the id."""

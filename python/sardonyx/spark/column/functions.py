@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import warnings
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
@@ -20,9 +21,10 @@ from sardonyx.generations import Generation
 from sardonyx.model import DeadLetter, to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import Limits
+from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
-from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.udf import column_function, sql_function
 from sardonyx.spark.schemas import MATCHES
 
@@ -96,8 +98,22 @@ class Matcher:
         and where it is null, that is Spark's `current_timestamp()`, which stays the same when Spark retries a task or
         replays a micro-batch. Needs an active Spark session, which ships the index to the executors.
         """
-        function = column_function(MatchTask(self.index.reference(), ids=self._ids))
-        column: Column = function(as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
+        return self._column(payload, document_id, stream, arrival)
+
+    def _column(
+        self,
+        payload: str | Column,
+        document_id: str | Column,
+        stream: str | Column | None,
+        arrival: str | Column | datetime | None,
+        profile: Mapping[str, Any] | None = None,
+    ) -> Column:
+        """With the fields of a `profile`, the driver logs the documents that it does not recognise."""
+        task: ColumnTask = MatchTask(self.index.reference(), ids=self._ids, profile=profile)
+        if profile is not None:
+            task = WrappedTask(logging_on_driver(task, SparkSession.active()), task.kind)
+        arguments = (as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
+        column: Column = column_function(task)(*arguments)
         return column
 
     def register(self, name: str, spark: SparkSession | None = None) -> None:

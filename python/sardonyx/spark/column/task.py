@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol
@@ -20,7 +20,7 @@ from sardonyx.spark.column.answers import answers, with_errors
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, row_bytes, spans, structs
 
-__all__ = ["ColumnTask", "MatchTask", "WitnessTask", "notification_columns"]
+__all__ = ["ColumnTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
 
 ROW_RESULT_BYTES = 128 * 1024 * 1024
 """Bytes of results in the row of one document, unless `Limits.output_bytes` is larger. The JVM copies a row several
@@ -44,27 +44,50 @@ class ColumnTask(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
+class WrappedTask:
+    """A task that runs inside a function, such as that of `logging_on_driver`."""
+
+    function: Callable[[Iterable[tuple[pa.Array, ...]]], Iterator[pa.Array]]
+    kind: StructType
+
+    def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
+        """Handle the batches of one task."""
+        return self.function(columns)
+
+
+@dataclass(frozen=True, slots=True)
 class MatchTask:
     """`payload`, `document_id` and optionally `stream` and `arrival` in, `MATCHES` out."""
 
     index: IndexReference
     output_bytes: int = OUTPUT_BYTES
     ids: NotificationIds = field(default_factory=NotificationIds)
+    profile: Mapping[str, Any] | None = None
+    """The fields of a profile; documents that it does not recognise are logged."""
     kind = MATCHES
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Match all batches of one task."""
-        index = self.index.index()
+        index, check = self.index.index(), None
+        if self.profile is not None:
+            from sardonyx.spark.column.formats import FormatCheck  # most workers start without profiles
+
+            check = FormatCheck(self.profile)
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
-            matches, errors = index.match_batch(payloads, streams, threads=1, arrivals_us=arrivals)
-            return pa.record_batch(matches), pa.record_batch(errors)
+            tables = index.match_batch(payloads, streams, routing=check and check.index, arrivals_us=arrivals)
+            matches, errors, *recognised = map(pa.record_batch, tables)
+            if check is not None:
+                check.add(documents, recognised[0], errors)
+            return matches, errors
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
         given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
         for part, matches, errors in answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes):
             yield from self._values(part, *_within_budget(matches, errors, budget))
+        if check is not None:
+            check.warn()
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""

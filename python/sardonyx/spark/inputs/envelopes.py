@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
@@ -13,20 +12,22 @@ from pyspark.sql import DataFrame
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
-from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.compressed import unpacked
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
 __all__ = ["unwrapped"]
 
-_logger = logging.getLogger("sardonyx")
-
 
 def unwrapped(documents: DataFrame, profile: Profile, limits: Limits) -> DataFrame:
-    """Apply `Profile.documents` to the columns `document_id` and `payload`; all others are repeated."""
+    """Take envelopes apart as `Profile.documents` does, in the columns `document_id` and `payload`.
+
+    All other columns are repeated. Only envelopes are parsed: matching finds the documents of other formats.
+    """
+    if not profile.envelopes:
+        return documents
     # As plain data: executors need not have the profile's folder.
     unwrap = partial(_unwrap, profile.model_dump(), limits.model_dump())
-    return documents.mapInArrow(logging_on_driver(unwrap, documents.sparkSession), documents.schema)
+    return documents.mapInArrow(unwrap, documents.schema)
 
 
 def _unwrap(
@@ -36,15 +37,12 @@ def _unwrap(
     profile, limits = Profile(**profile_fields), Limits(**limit_fields)
     for batch, given_payloads in _contents(batches, limit_fields):
         rows, ids, payloads = [], [], []
-        unrecognised: list[str] = []
         for row, name in enumerate(batch["document_id"].to_pylist()):
             given = Document(name or "", given_payloads[row])
-            for each in profile.documents(given, limits=limits, on_warning=unrecognised.append):
+            for each in profile._contents(given, limits):
                 rows.append(row)
                 ids.append(None if name is None else each.document_id)
                 payloads.append(each.payload)
-        if unrecognised:
-            _logger.warning("%s (%d such documents in this batch)", unrecognised[0], len(unrecognised))
         new = {"document_id": ids, "payload": payloads}
         indices = pa.array(rows, pa.int64())
         columns = [

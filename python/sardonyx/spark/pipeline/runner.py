@@ -164,6 +164,11 @@ def _defaults(settings: PipelineSettings) -> Defaults | None:
     return None if name is None else Profile.load(name).defaults()
 
 
+def _profile_fields(settings: PipelineSettings) -> dict[str, Any] | None:
+    name = settings.source.profile
+    return None if name is None else Profile.load(name).model_dump()
+
+
 def _run_once(
     documents: DataFrame, settings: PipelineSettings, on_batch: Callable[[BatchReport], None], hooks: Hooks
 ) -> None:
@@ -175,7 +180,7 @@ def _run_once(
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
-    column = matches("payload", document_id="document_id", stream="stream", arrival=settings.arrival)
+    column = matches._column("payload", "document_id", "stream", settings.arrival, _profile_fields(settings))
     matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
@@ -345,6 +350,7 @@ def _run_stream(
             settings.allow_empty_subscriptions,
         )
         each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more)
+        each._profile = _profile_fields(settings)
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
     _keep_purpose(each.checkpoint, prefilter is not None)

@@ -111,6 +111,9 @@ def match_each_batch(
 class EachBatch:
     """The function that `match_each_batch` returns."""
 
+    _profile: Mapping[str, Any] | None = None
+    """The fields of a pipeline's profile, for `Matcher._column`."""
+
     def __init__(
         self,
         subscriptions: Any,
@@ -191,7 +194,7 @@ class EachBatch:
             payload, document_id, stream, _ = self._columns
             pinned = sf.col(_PINNED)
             arrival = pinned if self._arrival is None else sf.coalesce(as_timestamp(self._arrival), pinned)
-            column = matcher(payload, document_id=document_id, stream=stream, arrival=arrival)  # type: ignore[arg-type]
+            column = matcher._column(payload, document_id, stream, arrival, self._profile)  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]
 

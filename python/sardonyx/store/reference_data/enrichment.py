@@ -40,7 +40,7 @@ class Enrichment:
         self._added: list[tuple[int, str]] = []
         self.failed: dict[Use, str] = {}
         """The uses that are not served, with the reason."""
-        parsed = _core.Document.parse(self._text, limits.for_core())
+        parsed = _core.Document.parse(self._text, limits.for_core(), payload)
         if sum(len(use.local_name) + 1 for use in uses) > _SHORT_NAMES and "<!ENTITY" not in self._text:
             # Otherwise one subscriber's many names could use up the budget that finds everybody's keys.
             words = set(_NO_NAME.split(self._text))

@@ -59,6 +59,23 @@ impl Default for Limits {
 pub(crate) const NESTED_TEXT: usize = 64;
 
 impl Limits {
+    /// The limits that accept no document that one of two sets of limits refuses.
+    pub fn strictest(&self, other: &Limits) -> Limits {
+        Limits {
+            document_bytes: self.document_bytes.min(other.document_bytes),
+            depth: self.depth.min(other.depth),
+            attributes: self.attributes.min(other.attributes),
+            name_bytes: self.name_bytes.min(other.name_bytes),
+            text_bytes: self.text_bytes.min(other.text_bytes),
+            nodes: self.nodes.min(other.nodes),
+            entity_amplification: self.entity_amplification.min(other.entity_amplification),
+            entity_floor_bytes: self.entity_floor_bytes.min(other.entity_floor_bytes),
+            entity_bytes: self.entity_bytes.min(other.entity_bytes),
+            entity_depth: self.entity_depth.min(other.entity_depth),
+            doctype: if self.doctype == Doctype::Forbid { Doctype::Forbid } else { other.doctype },
+        }
+    }
+
     /// Expanded bytes allowed for a document of `document_bytes` bytes.
     pub(crate) fn expansion_bytes(&self, document_bytes: usize) -> usize {
         let factor = document_bytes.saturating_mul(self.entity_amplification);

@@ -4,7 +4,8 @@
 //! and everything inside it is the id range up to its last descendant.
 //!
 //! [`parse`] reads bytes in any encoding, [`parse_str`] text; [`Parser`] does the same and keeps its scratch memory
-//! between documents. [`Splitter`] cuts a large file into record documents.
+//! between documents. [`Parsed`] keeps a tree for later questions. [`Splitter`] cuts a large file into record
+//! documents.
 
 mod attributes;
 mod builder;
@@ -23,6 +24,7 @@ mod markup;
 mod names;
 #[cfg(any(test, fuzzing))]
 pub mod oracle;
+mod parsed;
 mod parser;
 mod reader;
 mod scanner;
@@ -41,7 +43,8 @@ pub use error::{DocumentError, DocumentErrorKind};
 pub use extents::{Extents, Source};
 pub use limits::{Doctype, Limits};
 pub use location::{Locator, position_of};
-pub use parser::{Parser, parse, parse_str};
+pub use parsed::Parsed;
+pub use parser::{Content, Parser, parse, parse_count, parse_str};
 pub use scopes::Scope;
 pub(crate) use serialize::own_declarations;
 pub use serialize::{Serializer, push_escaped_attribute, push_escaped_text, serialize};

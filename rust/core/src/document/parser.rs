@@ -1,6 +1,7 @@
 //! The entry points for reading documents, and what is kept between them.
 
 use std::cell::{Cell, OnceCell};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::builder::TreeBuilder;
 use super::encoding;
@@ -10,6 +11,32 @@ use super::names::NameCache;
 use super::reader::{Reading, Scratch};
 use super::simd::Backend;
 use super::tree::Document;
+
+/// The XML of a document.
+#[derive(Clone, Copy, Debug)]
+pub enum Content<'a> {
+    /// Bytes in whatever encoding they declare.
+    Bytes(&'a [u8]),
+    /// Text that is decoded already; its encoding declaration is not looked at.
+    Text(&'a str),
+}
+
+impl Content<'_> {
+    /// Its length in bytes.
+    pub fn byte_count(&self) -> usize {
+        match self {
+            Content::Bytes(bytes) => bytes.len(),
+            Content::Text(text) => text.len(),
+        }
+    }
+}
+
+static PARSES: AtomicU64 = AtomicU64::new(0);
+
+/// How many times this process has parsed a document, well-formed or not. A batch counts when it ends.
+pub fn parse_count() -> u64 {
+    PARSES.load(Ordering::Relaxed)
+}
 
 /// Reads a document from bytes; the encoding is found as XML 1.0 appendix F says.
 ///
@@ -43,6 +70,8 @@ pub struct Parser {
     backend: Backend,
     /// A tree whose allocations the next document takes over.
     recycled: Option<Document>,
+    /// While it is lent out: the parses that it has yet to add to [`PARSES`], so that threads seldom meet there.
+    uncounted: Option<u64>,
 }
 
 impl Parser {
@@ -53,7 +82,14 @@ impl Parser {
 
     /// A reader that uses a given instruction set, to compare it with others.
     pub fn with_backend(limits: Limits, backend: Backend) -> Self {
-        Parser { limits, names: NameCache::default(), scratch: Scratch::default(), backend, recycled: None }
+        Parser {
+            limits,
+            names: NameCache::default(),
+            scratch: Scratch::default(),
+            backend,
+            recycled: None,
+            uncounted: None,
+        }
     }
 
     /// Lends out this thread's reader, which knows the names of earlier documents.
@@ -62,7 +98,9 @@ impl Parser {
         let idle = IDLE.take().filter(|parser| parser.names.longest <= limits.name_bytes);
         let mut parser = idle.unwrap_or_else(|| Box::new(Parser::new(limits.clone())));
         parser.limits.clone_from(limits);
+        parser.uncounted = Some(0);
         let result = work(&mut parser);
+        PARSES.fetch_add(parser.uncounted.take().unwrap_or(0), Ordering::Relaxed);
         parser.recycled = None;
         IDLE.set(Some(parser));
         result
@@ -98,6 +136,18 @@ impl Parser {
         self.read(input.strip_prefix('\u{FEFF}').unwrap_or(input))
     }
 
+    /// Reads a document from bytes or text.
+    ///
+    /// # Errors
+    /// As [`parse`].
+    #[inline]
+    pub fn parse_content(&mut self, content: Content<'_>) -> Result<Document, DocumentError> {
+        match content {
+            Content::Bytes(bytes) => self.parse(bytes),
+            Content::Text(text) => self.parse_str(text),
+        }
+    }
+
     fn check_size(&self, bytes: usize) -> Result<(), DocumentError> {
         if bytes <= self.limits.document_bytes {
             return Ok(());
@@ -110,6 +160,10 @@ impl Parser {
         if source.len() > u32::MAX as usize {
             let (limit, what) = (u32::MAX as usize, "bytes of a decoded document");
             return Err(DocumentError::limit(0, "document_bytes", limit, source.len(), what).locate(source));
+        }
+        match &mut self.uncounted {
+            Some(count) => *count += 1,
+            None => _ = PARSES.fetch_add(1, Ordering::Relaxed),
         }
         // Growing a much smaller tree would cost more than allocating.
         let builder = match self.recycled.take().filter(|tree| tree.memory_bytes() >= 2 * source.len()) {

@@ -1,22 +1,15 @@
 //! Many documents, several threads.
 
-use crate::document::{Document, DocumentError, Limits, Parser};
+use crate::document::{Content, Document, DocumentError, Limits, Parsed, Parser};
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// The XML of a document.
-#[derive(Clone, Copy, Debug)]
-pub enum Content<'a> {
-    /// Bytes in whatever encoding they declare.
-    Bytes(&'a [u8]),
-    /// Text that is decoded already; its encoding declaration is not looked at.
-    Text(&'a str),
-}
 
 /// One document to match.
 #[derive(Clone, Copy, Debug)]
 pub struct DocumentInput<'a> {
     /// Its XML.
     pub content: Content<'a>,
+    /// What parsing it gave before.
+    pub parsed: Option<&'a Parsed>,
     /// Its stream.
     pub stream: Option<&'a str>,
     /// See [`Document::now`].
@@ -26,9 +19,10 @@ pub struct DocumentInput<'a> {
 /// Documents taken at once by a thread, so that threads seldom meet.
 const CHUNK: usize = 16;
 
-/// Parses documents and does something with each, on up to `threads` threads; the outcomes are in the documents' order.
+/// Does something with the tree of each document, on up to `threads` threads; the outcomes are in the documents' order.
 ///
-/// Each thread has its own `worker` and gives it back when all documents are taken.
+/// A document is parsed unless it brings its tree. Each thread has its own `worker` and gives it back when all
+/// documents are taken.
 pub fn process_documents<W, T: Send>(
     documents: &[DocumentInput<'_>],
     limits: &Limits,
@@ -47,10 +41,8 @@ pub fn process_documents<W, T: Send>(
                 break;
             }
             for (number, input) in documents.iter().enumerate().skip(start).take(CHUNK) {
-                let parsed = match input.content {
-                    Content::Bytes(bytes) => parser.parse(bytes),
-                    Content::Text(text) => parser.parse_str(text),
-                };
+                let known = input.parsed.and_then(|parsed| parsed.outcome(limits));
+                let parsed = known.unwrap_or_else(|| parser.parse_content(input.content));
                 let outcome = parsed.map(|mut document| {
                     document.set_now(input.now);
                     let outcome = process(&mut own, &document, input.stream);

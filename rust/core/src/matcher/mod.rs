@@ -9,6 +9,7 @@ mod bits;
 mod columns;
 mod computed;
 mod decide;
+mod first_nodes;
 mod hit_nodes;
 mod inverted;
 mod joins;
@@ -24,8 +25,9 @@ mod routing;
 mod verify;
 
 pub use answers::{Answers, Found};
-pub use batch::{Content, DocumentInput, process_documents};
+pub use batch::{DocumentInput, process_documents};
 pub use decide::RowCounts;
+pub use first_nodes::{FirstNode, FirstNodes};
 pub use inverted::{Inverted, InvertedStatistics, Settings, Worker};
 pub use results::{Failure, Matches};
 pub use routing::{Routing, RoutingWorker};

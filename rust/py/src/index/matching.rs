@@ -12,9 +12,9 @@ use arrow_array::RecordBatch;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 use sardonyx_core::budget::Budget;
-use sardonyx_core::document::{Document, Locator, Source};
+use sardonyx_core::document::{Document, Locator, Parsed, Source};
 use sardonyx_core::index::Snapshot;
-use sardonyx_core::matcher::{DocumentInput, Matches, process_documents};
+use sardonyx_core::matcher::{DocumentInput, Failure, Matches, process_documents};
 use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;
 use sardonyx_core::transform::error::TransformError;
@@ -46,6 +46,9 @@ impl Answers {
 /// What is found out about a document of a batch: matches, results of transformations, and which targets want it.
 type Found = (Matches, Vec<Transformed>, Option<Matches>);
 
+/// Matches, errors, and trees with their rows.
+type Routed = (RecordBatch, RecordBatch, Vec<(u32, Parsed)>);
+
 pub(super) fn present<'a>(rows: &[Row<'a>]) -> Vec<DocumentInput<'a>> {
     let present = rows.iter().filter_map(|row| match row {
         Row::Present(input) => Some(*input),
@@ -60,6 +63,14 @@ fn add_failures(document: u32, matches: &Matches, snapshot: &Snapshot, errors: &
         let id = snapshot.segments[failure.segment].segment.ids().get(failure.subscription);
         errors.add(document, Some(id), &failure.error.into());
     }
+}
+
+/// The error of a call that cannot go on without a subscription.
+pub(super) fn failed(snapshot: &Snapshot, failure: &Failure) -> Failed {
+    let id = snapshot.segments[failure.segment].segment.ids().get(failure.subscription);
+    let mut fields = Fields::from(failure.error);
+    fields.message = format!("subscription {id:?}: {}", fields.message);
+    Failed::Core(fields)
 }
 
 impl Index {
@@ -125,12 +136,7 @@ impl Index {
         self.matchers.give_back(worker);
         match matches.failures.first() {
             None => Ok(matches),
-            Some(failure) => {
-                let id = snapshot.segments[failure.segment].segment.ids().get(failure.subscription);
-                let mut fields = Fields::from(failure.error);
-                fields.message = format!("subscription {id:?}: {}", fields.message);
-                Err(Failed::Core(fields))
-            }
+            Some(failure) => Err(failed(snapshot, failure)),
         }
     }
 
@@ -176,24 +182,29 @@ impl Index {
         Ok(found)
     }
 
-    /// One match of each target that wants a document.
+    /// One match of each target that wants a document, the errors, and with `keep_trees` the trees of wanted documents.
     pub(super) fn route_inputs(
         &self,
         snapshot: &Snapshot,
         rows: &[Row<'_>],
         threads: usize,
-    ) -> Result<(RecordBatch, RecordBatch), Failed> {
+        keep_trees: bool,
+    ) -> Result<Routed, Failed> {
         let routing = &self.matchers.routing;
         let outcomes = process_documents(
             &present(rows),
             &self.limits.document,
             threads,
             || routing.worker(snapshot),
-            |worker, document, stream| routing.route(worker, snapshot, document, stream),
+            |worker, document, stream| {
+                let matches = routing.route(worker, snapshot, document, stream);
+                let is_kept = keep_trees && !(matches.is_empty() && matches.failures.is_empty());
+                (matches, is_kept.then(|| Parsed::of(document, &self.limits.document).map(Box::new)).flatten())
+            },
             |worker| routing.give_back(worker),
         );
         self.documents.fetch_add(outcomes.len() as u64, Ordering::Relaxed);
-        let (mut table, mut errors) = (MatchTable::new(snapshot), ErrorTable::default());
+        let (mut table, mut errors, mut kept) = (MatchTable::new(snapshot), ErrorTable::default(), Vec::new());
         let mut outcomes = outcomes.into_iter();
         for (number, row) in (0..).zip(rows) {
             let outcome = match row {
@@ -204,7 +215,8 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok(matches)) => {
+                Some(Ok((matches, parsed))) => {
+                    kept.extend(parsed.map(|parsed| (number, *parsed)));
                     add_failures(number, &matches, snapshot, &mut errors);
                     table.add(number, matches);
                 }
@@ -212,7 +224,7 @@ impl Index {
                 None => {}
             }
         }
-        Ok((table.finish(threads).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?))
+        Ok((table.finish(threads).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?, kept))
     }
 
     pub(super) fn match_inputs(

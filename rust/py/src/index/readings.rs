@@ -5,6 +5,7 @@ use super::{Batch, Index};
 use crate::arrivals::Arrivals;
 use crate::arrow::{Chunks, Row};
 use crate::errors::work;
+use crate::trees::Trees;
 use pyo3::prelude::*;
 use sardonyx_core::document::Limits;
 use sardonyx_core::matcher::process_documents;
@@ -40,7 +41,7 @@ impl Readings {
         !self.readings.is_empty()
     }
 
-    #[pyo3(signature = (payloads, streams=None, threads=1, arrivals_us=None))]
+    #[pyo3(signature = (payloads, streams=None, threads=1, arrivals_us=None, trees=None))]
     fn unreadable(
         &self,
         py: Python<'_>,
@@ -48,8 +49,9 @@ impl Readings {
         streams: Option<Chunks>,
         threads: usize,
         arrivals_us: Option<Arrivals>,
+        trees: Option<Trees>,
     ) -> PyResult<Vec<(usize, Vec<Values>, bool)>> {
-        let batch = Batch::new(payloads, streams, arrivals_us);
+        let batch = Batch::new(payloads, streams, arrivals_us, trees);
         work(py, || {
             batch.read(|rows| {
                 let outcomes = process_documents(

@@ -14,6 +14,7 @@ from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
+from sardonyx.inputs.parsed import trees_of, with_tree
 from sardonyx.profiles import Profile
 from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
@@ -43,9 +44,15 @@ class WantedTask:
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Decide on all batches of one task."""
         index, profile = self.index.index(), Profile(**self.naming) if self.naming else None
+        # The trees of a portion's envelopes and wanted documents, by payload, because `ask` may not get every row.
+        trees: dict[bytes | str, _core.Tree] = {}
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-            return _route(index, documents.column("payload"), documents.column("stream"))
+            payloads = documents.column("payload")
+            trees.clear()
+            hits, errors, kept = index.route_batch(payloads, documents.column("stream"), keep_trees=True)
+            trees.update((payloads[row].as_py(), tree) for row, tree in kept.items())
+            return pa.record_batch(hits), pa.record_batch(errors)
 
         for part, hits, errors in answers(columns, ("payload", "document_id", "stream"), self.index, ask):
             payloads = part.column("payload")
@@ -56,15 +63,18 @@ class WantedTask:
                     wanted.add(row)
                 else:
                     reasons[row] = message
-            for row in _rows(hits, ENVELOPE) - wanted:
-                if self._holds_wanted(index, payloads[row].as_py(), part.column("stream")[row].as_py()):
-                    wanted.add(row)
-            sent = [_as_sent(payloads[row]) if row in wanted else None for row in range(part.num_rows)]
-            stated = [self._stated_id(profile, each) if profile and each else None for each in sent]
+            sent: list[bytes | None] = [None] * part.num_rows
+            stated: list[str | None] = [None] * part.num_rows
+            for row in wanted | _rows(hits, ENVELOPE):
+                payload = _value(payloads[row])
+                payload = with_tree(payload, trees.get(payload))
+                if row in wanted or self._holds_wanted(index, payload, part.column("stream")[row].as_py()):
+                    sent[row] = as_bytes(payload)
+                    stated[row] = self._stated_id(profile, payload) if profile and payload else None
             arrays = [pa.array(sent, pa.binary()), pa.array(stated, pa.string()), pa.array(reasons, pa.string())]
             yield pa.StructArray.from_arrays(arrays, fields=list(arrow_type(self.kind)))
 
-    def _stated_id(self, profile: Profile, payload: bytes) -> str | None:
+    def _stated_id(self, profile: Profile, payload: bytes | str) -> str | None:
         root = root_name(payload)
         if any(each.keep_uploads and each.root == root for each in profile.envelopes):
             return None  # the service stores it whole, under the record's id
@@ -79,13 +89,9 @@ class WantedTask:
             contents = [each for kind in self.envelopes for each in unwrap(envelope, [kind], self.limits)]
         except DocumentError:
             return True
-        hits, errors = _route(index, pa.array(contents, pa.binary()), pa.array([stream] * len(contents), pa.string()))
+        payloads, streams = pa.array(contents, pa.binary()), pa.array([stream] * len(contents), pa.string())
+        hits, errors = map(pa.record_batch, index.route_batch(payloads, streams, trees=trees_of(contents)))
         return bool(errors.num_rows or _rows(hits, WANTED))
-
-
-def _route(index: _core.Index, payloads: pa.Array, streams: pa.Array) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-    hits, errors = index.route_batch(payloads, streams, threads=1)
-    return pa.record_batch(hits), pa.record_batch(errors)
 
 
 def _rows(hits: pa.RecordBatch, target: str) -> set[int]:
@@ -93,8 +99,9 @@ def _rows(hits: pa.RecordBatch, target: str) -> set[int]:
     return set(hits["document"].filter(is_target).to_pylist())
 
 
-def _as_sent(payload: pa.Scalar) -> bytes:
+def _value(payload: pa.Scalar) -> bytes | str:
     try:
-        return as_bytes(payload.as_py())
+        value: bytes | str = payload.as_py()
     except UnicodeDecodeError:  # Spark does not check its strings
         return bytes(payload.as_buffer())
+    return value

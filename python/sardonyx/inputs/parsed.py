@@ -1,0 +1,81 @@
+"""Payloads that carry their tree, so that one parse answers all questions about a document.
+
+The tree travels with the payload, through every `Document` that is made of it, and is freed with it. It cannot become
+stale: bytes and text never change, and whatever is computed from them is plain bytes or text again. The core takes the
+tree wherever it would give the same result by parsing, and parses otherwise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import TypeVar
+
+from sardonyx import _core
+from sardonyx.settings import Limits
+
+__all__ = ["PARSED", "parsed", "trees_of", "with_tree"]
+
+_Payload = TypeVar("_Payload", bound=bytes | str)
+
+
+class _ParsedBytes(bytes):
+    tree: _core.Tree
+
+    def __reduce__(self) -> tuple[type, tuple[bytes]]:
+        return bytes, (bytes(self),)
+
+
+class _ParsedText(str):
+    __slots__ = ("tree",)
+    tree: _core.Tree
+
+    def __reduce__(self) -> tuple[type, tuple[str]]:
+        return str, (str(self),)
+
+
+PARSED = (_ParsedBytes, _ParsedText)
+"""The types of payloads that carry a tree, or the error that parsing gave."""
+
+
+def parsed(payload: _Payload, limits: Limits | None = None) -> _Payload:
+    """An equal payload that carries its tree, for profiles and for brokers with these limits. Thread-safe.
+
+    Raises nothing: a malformed document is reported to whoever asks about it. The payload itself is returned if it
+    carries a tree already, has more than 4 MiB, or if the trees of this process would take more than 64 MiB.
+
+    >>> from sardonyx import Broker
+    >>> broker, before = Broker(), _core.parse_count()
+    >>> order = parsed(b"<order/>")
+    >>> order, broker.match(order), broker.transform(order), _core.parse_count() - before
+    (b'<order/>', [], {}, 1)
+    """
+    if isinstance(payload, PARSED):
+        return payload
+    try:
+        return with_tree(payload, _parser(limits).parse(payload))
+    except TypeError:  # text with a lone surrogate
+        return payload
+
+
+def with_tree(payload: _Payload, tree: _core.Tree | None) -> _Payload:
+    """An equal payload that carries the tree which the core has made of it."""
+    if tree is None:
+        return payload
+    carrier = _ParsedText(payload) if isinstance(payload, str) else _ParsedBytes(payload)
+    carrier.tree = tree
+    return carrier  # type: ignore[return-value]
+
+
+def trees_of(payloads: Sequence[object]) -> list[_core.Tree | None] | None:
+    """The trees of a batch as the core takes them; None if no payload carries one."""
+    if set(map(type, payloads)).isdisjoint(PARSED):
+        return None
+    return [each.tree if isinstance(each, PARSED) else None for each in payloads]
+
+
+@lru_cache(16)
+def _parser(limits: Limits | None) -> _core.Parser:
+    """Profiles read with the default limits, so a tree has to be within these too."""
+    default = Limits()
+    return _core.Parser((limits or default).for_core(), default.for_core())
