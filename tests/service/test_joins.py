@@ -117,7 +117,7 @@ def test_the_database_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         service.register(Subscription("shipped", SHIPPED, "xscl"))
         with monkeypatch.context() as broken:
             broken.setattr(publishing, "write_letters", lambda *_: 1 / 0)
-            broken.setattr(service.joins, "_last", lambda: 1 / 0)
+            broken.setattr(service.store, "reading", lambda: 1 / 0)
             with pytest.raises(ZeroDivisionError):
                 await service.publish(order("o1", "A"))
         assert (await service.publish(ship("s1", "A"))).subscriptions == ()
@@ -149,7 +149,7 @@ def test_documents_of_one_request_follow_each_other(tmp_path: Path) -> None:
 def test_only_a_change_of_joins_saves_their_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Publishing waits while it is written."""
     service, saved = make(tmp_path), list[Path]()
-    monkeypatch.setattr(service.broker, "save_state", saved.append)
+    monkeypatch.setattr("sardonyx.system.durable.write_bytes", lambda path, _: saved.append(path))
     service.register_many([("one", SHIPPED, "xscl"), ("two", SHIPPED, "xscl")])
     service.register_many([("filter", "/a")])
     service.unregister("filter")

@@ -91,16 +91,22 @@ class Arrived(NamedTuple):
 
 
 class Reception:
-    """Gives documents their time of arrival, and a timestamp if they need one. For one thread."""
+    """Gives documents their time of arrival, and a timestamp if they need one. For one thread.
 
-    def __init__(self, settings: JoinSettings) -> None:
-        self._settings = settings
+    In a replay the time is each document's `arrival`, so that joins refuse the documents that they refused then.
+    """
+
+    def __init__(self, settings: JoinSettings, *, is_replay: bool = False) -> None:
+        self._settings, self._is_replay = settings, is_replay
         self._ahead_us = microseconds(settings.ahead)
         self._arrival = 0
 
     def _arrives(self, document: Document) -> int:
         """When a document arrives that comes now; if that is its timestamp, it is later than the one before."""
-        now = time.time_ns() // 1000
+        if self._is_replay and document.arrival is not None:
+            now = max(to_microseconds(document.arrival), self._arrival)
+        else:
+            now = time.time_ns() // 1000
         least = self._arrival if document.timestamp is not None else self._arrival + 1
         # Clocks are set back a little at times. One that is set back by more was wrong before.
         self._arrival = least if now < least <= now + self._ahead_us else now

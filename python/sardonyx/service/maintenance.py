@@ -78,10 +78,14 @@ class Maintenance:
         """Delete what is too old, look for unusual silence, and save the index."""
         stages = self._stages
         gaps: dict[str, int] = {}
-        keep_days = {name: stream.keep_days for name, stream in stages.settings.streams.items()}
         try:
             await asyncio.to_thread(
-                retention.delete_old, self._store, keep_days, stages.clock.now(), gaps, stages.exported_up_to
+                retention.delete_old,
+                self._store,
+                stages.settings.keep_days,
+                stages.clock.now(),
+                gaps,
+                stages.exported_up_to,
             )
         finally:
             for name in gaps:

@@ -292,6 +292,11 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         """The database: a URL, or a file in the data folder."""
         return self.store or str(self.data / "sardonyx.db")
 
+    @property
+    def keep_days(self) -> dict[str, float | None]:
+        """The retention of each stream that has settings."""
+        return {name: stream.keep_days for name, stream in self.streams.items()}
+
     def stream(self, name: str | None) -> StreamSettings:
         """The settings of a stream; the default ones for a stream that has none."""
         return self.streams.get(name or "", _DEFAULT_STREAM)

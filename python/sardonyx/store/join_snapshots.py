@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx.store import tables
+from sardonyx.store.db.catalog import executor
 from sardonyx.store.db.database import Database
+from sardonyx.store.db.namespace import literal
 
 __all__ = ["OPERATOR", "Snapshot", "advance", "load", "save"]
 
@@ -17,6 +20,7 @@ OPERATOR = ""
 _PART_BYTES = 4 * 1024 * 1024
 _snapshot = tables.join_snapshot.c
 _INSERT = sa.insert(tables.join_snapshot)
+_log = logging.getLogger("sardonyx")
 
 
 class Snapshot(NamedTuple):
@@ -42,11 +46,23 @@ def save(database: Database, snapshots: Mapping[str, Snapshot | None]) -> None:
 
 
 def load(database: Database, tenant: str) -> Snapshot | None:
-    """A tenant's snapshot, if there is one."""
+    """A tenant's snapshot; None if there is none, or if it covers documents that a restore has taken back."""
     asked = sa.select(_snapshot.document, _snapshot.content).filter_by(tenant=tenant).order_by(_snapshot.part)
     with database.reading() as connection:
         parts = connection.execute(asked).all()
-    return Snapshot(parts[0].document, b"".join(part.content for part in parts)) if parts else None
+        if not parts:
+            return None
+        if connection.dialect.name == "postgresql" and parts[0].document > _last_number(database, connection):
+            _log.warning("rebuilding a join state: its snapshot is newer than the table `document`")
+            return None
+    return Snapshot(parts[0].document, b"".join(part.content for part in parts))
+
+
+def _last_number(database: Database, connection: sa.Connection) -> int:
+    """The greatest number that a document has had, even if retention has deleted that document."""
+    sequence = literal(database.namespace.qualified("document_number_seq"))
+    ((drawn,),) = executor(connection)(f"SELECT pg_sequence_last_value(to_regclass({sequence}))")
+    return int(max(drawn or 0, connection.scalar(sa.select(sa.func.max(tables.document.c.number))) or 0))
 
 
 def advance(database: Database, document: int, but: Collection[str]) -> None:

@@ -2,201 +2,278 @@
 
 from __future__ import annotations
 
-import hashlib
 import logging
-from pathlib import Path
-
-import sqlalchemy as sa
+import math
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from datetime import UTC, datetime
+from functools import partial
+from itertools import groupby, islice
+from operator import attrgetter, itemgetter
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.model import Document
-from sardonyx.store import SavedIndex, Store, join_snapshots, tables
-from sardonyx.store.db.catalog import executor
+from sardonyx.joins.session import Reception
+from sardonyx.model import DeadLetter, Document
+from sardonyx.settings import JoinSettings
+from sardonyx.store import Store, join_snapshots
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.db.namespace import literal
-from sardonyx.store.join_snapshots import OPERATOR, Snapshot
-from sardonyx.store.reading.history import last_document
-from sardonyx.store.scope import TENANT_NOTICES
-from sardonyx.system.folders import numbered
+from sardonyx.store.documents import write_letters
+from sardonyx.store.join_snapshots import Snapshot
+from sardonyx.store.reading import history
+from sardonyx.store.scope import tenant_of
+from sardonyx.store.tenants import Registration
 
-__all__ = ["JoinMemory"]
+__all__ = ["AddJoins", "JoinMemory"]
 
-_AT_A_TIME = 500
-_document = tables.document.c
+AddJoins = Callable[[str, Sequence[Registration]], object]
+"""Adds joins to those of an owner whose state is being rebuilt."""
+
+_REPLAYED = 50
+"""Documents that are in memory at a time during a replay."""
+_GROUP_OWNERS, _GROUP_BYTES = 200, 16 * 2**20
+"""The most snapshots in one transaction."""
+_registered = attrgetter("changed_at")
 _log = logging.getLogger("sardonyx")
 
 
-class JoinMemory:
-    """The state of joins as a snapshot from time to time, and the documents since then in the store.
+class JoinMemory(ABC):
+    """Keeps the state of joins as a snapshot from time to time, and as the documents that the store has had since.
 
-    The process that has claimed a PostgreSQL store keeps the snapshot there, for its successor. Any other keeps a file:
-    it may not have met all documents.
+    Each owner of joins has a state and a snapshot of its own. An owner is named by the prefix of its stored ids, which
+    is empty for the operator. Subclasses say which broker holds an owner's joins and which documents those get. Saving,
+    restoring and rebuilding are the same for all owners, and every way back to a state goes through `_replay`.
 
-    Its methods must run where documents are published, so that none is published meanwhile.
+    Methods that change or save state must run where documents are published, so that none is published meanwhile.
+    `keep_days` is the retention by stream, and `now` tells the time that retention goes by.
     """
 
-    def __init__(self, store: Store, index: SavedIndex, folder: Path) -> None:
-        self._store = store
-        self._index = index
-        self._folder = folder
-        self._name = store.identity
-        self._is_wrong = False
-        self._saved_version = index.joins_version
-        self._written: tuple[int, bytes] | None = None
-        """The digest of the snapshot in the database, if the state descends from it."""
+    _threads = 1
+    """How many threads a replay may use."""
 
-    @property
-    def is_outdated(self) -> bool:
-        """Whether joins changed since the last `save`; after a restart, new ones would meet earlier documents."""
-        if not self.is_used:
-            return self._is_shared and self._written is not None
-        return self._saved_version != self._index.joins_version or self._is_local
+    def __init__(
+        self, store: Store, settings: JoinSettings, keep_days: Mapping[str, float | None], now: Callable[[], datetime]
+    ) -> None:
+        self._store, self._settings, self._keep_days, self._now = store, settings, keep_days, now
+        self._covered = history.last_document(store)
+        """The number of the last document that the state reflects."""
+        self._unsaved: set[str] = set()
+        """The owners whose snapshot is outdated."""
+        self._uncommitted: set[str] = set()
+        """The owners whose state may reflect other documents than the stored ones."""
 
-    @property
-    def is_used(self) -> bool:
-        """Whether there are joins."""
-        return self._broker.index.view().joins > 0
+    @abstractmethod
+    def _broker_of(self, owner: str) -> Broker | None:
+        """The broker that holds an owner's joins and their state; None if the owner has no joins."""
 
-    @property
-    def _is_shared(self) -> bool:
-        return fence_of(self._store.engine) is not None
+    @abstractmethod
+    def _streams(self, owners: Collection[str]) -> Collection[str] | None:
+        """The streams that some owners' joins may read; None for all but those of tenants' notices."""
 
-    @property
-    def _is_local(self) -> bool:
-        """Whether the database should have a snapshot of this state, but only the folder has one."""
-        return self._is_shared and self._written is None
+    @abstractmethod
+    def _route(self, documents: Sequence[Document]) -> Mapping[str, Sequence[int]]:
+        """By owner, the ascending positions of the documents that its joins get."""
 
-    @property
-    def _broker(self) -> Broker:
-        return self._index.broker
+    @abstractmethod
+    def _registrations(self, owner: str) -> Sequence[Registration]:
+        """An owner's stored joins that are in force."""
 
-    def _files(self) -> list[tuple[int, Path]]:
-        """The files of this store with the number of their last document, newest first."""
-        return numbered(self._folder, self._name, ".state")
+    @abstractmethod
+    def _emptied(self, owners: Collection[str]) -> AbstractContextManager[AddJoins]:
+        """Inside, the owners start without joins or state. Afterwards they have all joins, with the state reached."""
 
-    def save(self) -> None:
-        """Write the state, if there are joins."""
-        version = self._index.joins_version
-        self.repair()
-        self._save()
-        self._saved_version = version
+    def _read(self, owner: str) -> Iterator[tuple[str, Snapshot]]:
+        """An owner's snapshots with where each is kept, the best first."""
+        if (snapshot := join_snapshots.load(self._store, tenant_of(owner) or join_snapshots.OPERATOR)) is not None:
+            yield "the snapshot in the database", snapshot
 
-    def _save(self) -> None:
-        if self._is_shared:
-            self._save_in_database()
-        elif self.is_used:
-            self._save_in_folder()
+    def _write(self, snapshots: Mapping[str, Snapshot | None]) -> None:
+        """Replace the snapshots of some owners; None removes one."""
+        by_tenant = {tenant_of(owner) or join_snapshots.OPERATOR: each for owner, each in snapshots.items()}
+        join_snapshots.save(self._store, by_tenant)
 
-    def _save_in_database(self) -> None:
-        snapshot = Snapshot(self._last(), self._broker._dump_state()) if self.is_used else None
-        digest = None if snapshot is None else _digest(snapshot)
-        if snapshot is None or digest != self._written:
-            join_snapshots.save(self._store, {OPERATOR: snapshot})
-        self._written = digest
-        for _, path in self._files():
-            path.unlink(missing_ok=True)
+    def _save(self, owners: Iterable[str]) -> None:
+        """Write the snapshots of those of some owners that are outdated."""
+        for group in self._groups(self._unsaved.intersection(owners)):
+            snapshots: dict[str, Snapshot | None] = dict.fromkeys(group)
+            for owner in group:
+                if (broker := self._broker_of(owner)) is not None:
+                    snapshots[owner] = Snapshot(self._covered, broker._dump_state())
+            self._write(snapshots)
+            self._unsaved.difference_update(group)
 
-    def _save_in_folder(self) -> None:
-        last = self._last()
-        self._broker.save_state(self._folder / f"{self._name}-{last}.state")
-        for number, path in self._files():
-            # Greater numbers are of a store that a backup replaced, or of documents that are deleted.
-            if number != last:
-                path.unlink(missing_ok=True)
+    def unsaved(self) -> list[list[str]]:
+        """The owners whose snapshot is outdated, in groups that are quick to save. Thread-safe."""
+        return self._groups(list(self._unsaved))
 
-    def restore(self) -> None:
-        """Bring the state to what it was after the last document of the store."""
-        self._is_wrong = True
-        self._restore()
-        self._is_wrong = False
+    def _groups(self, owners: Iterable[str]) -> list[list[str]]:
+        groups: list[list[str]] = []
+        size = 0
+        for owner in owners:
+            if not groups or size > _GROUP_BYTES or len(groups[-1]) == _GROUP_OWNERS:
+                groups.append([])
+                size = 0
+            groups[-1].append(owner)
+            if (broker := self._broker_of(owner)) is not None:
+                size += broker._session.state.stats()["join_state_bytes"]
+        return groups
+
+    def commit(self, last_document: int) -> None:
+        """Note that the documents which joins have met are stored, up to this number."""
+        self._covered = max(self._covered, last_document)
+        self._unsaved |= self._uncommitted
+        self._uncommitted = set()
 
     def repair(self) -> None:
-        """Restore the state if that failed the last time, as it does while the database is away."""
-        if self._is_wrong:
-            self.restore()
+        """Restore the state of owners whose joins have met documents that were not stored after all.
 
-    def _restore(self) -> None:
-        if (fence := fence_of(self._store.engine)) is not None:
-            fence.check()  # the documents since the snapshot are another process's now
-        if not self.is_used:
+        If that fails, as it does while the database is away, the next call tries again.
+        """
+        if not self._uncommitted:
             return
-        covered = self._load()
-        # A store from a backup of SQLite has no snapshot.
-        self._replay(self._last_before_joins() if covered is None else covered)
-        if covered is None or self._is_local:
-            self._save()
+        if (fence := fence_of(self._store.engine)) is not None:
+            fence.check()  # otherwise the documents since the snapshots are another process's
+        covered = {owner: self._load(owner) for owner in self._uncommitted if self._broker_of(owner) is not None}
+        self._replay({owner: number for owner, number in covered.items() if number is not None})
+        if lost := [owner for owner, number in covered.items() if number is None]:
+            self._rebuild(lost)
+        self._uncommitted = set()
 
-    def _load(self) -> int | None:
-        """Load the newest readable snapshot; returns the number of its last document."""
-        last, stored = self._last(), self._stored_snapshot()
-        try:
-            for number, path in self._files():
-                if number > last:
-                    # The store was restored from a backup.
-                    path.unlink(missing_ok=True)
-                elif stored is None or number > stored.document:
-                    self._broker.restore_state(path)
-                    self._written = None
-                    return number
-        except (SardonyxError, OSError) as error:
-            _log.error("rebuilding the join state from stored documents: %s", error)
-        if stored is None:
-            return None
-        try:
-            self._broker._load_state(stored.content)
-        except SardonyxError as error:
-            _log.error("rebuilding the join state from stored documents: the snapshot in the database: %s", error)
-            self._written = None
-            return None
-        self._written = _digest(stored)
-        return stored.document
-
-    def _stored_snapshot(self) -> Snapshot | None:
-        if self._store.engine.dialect.name != "postgresql":
-            return None
-        stored = join_snapshots.load(self._store, OPERATOR)
-        if stored is None or stored.document <= self._last():
-            return stored
-        # Retention deleted its last documents, unless their numbers will be issued again.
-        sequence = literal(self._store.namespace.qualified("document_number_seq"))
-        with self._store.reading() as connection:
-            ((drawn,),) = executor(connection)(f"SELECT pg_sequence_last_value(to_regclass({sequence}))")
-        if stored.document <= (drawn or 0):
-            return stored
-        _log.warning("rebuilding the join state from stored documents: its snapshot is newer than the table `document`")
+    def _load(self, owner: str) -> int | None:
+        """Load an owner's best readable snapshot; returns the number of its last document, or None without one."""
+        broker = self._broker_of(owner)
+        assert broker is not None
+        for place, snapshot in self._read(owner):
+            try:
+                broker._load_state(snapshot.content)
+            except SardonyxError as error:
+                _log.error("rebuilding the join state of %s from stored documents: %s: %s", _name(owner), place, error)
+            else:
+                self._unsaved.discard(owner)
+                return snapshot.document
         return None
 
-    def _last(self) -> int:
-        return last_document(self._store)
-
-    def _last_before_joins(self) -> int:
-        """The last document that came before there were joins."""
-        subscription = tables.subscription.c
-        first = sa.select(sa.func.min(subscription.changed_at)).where(subscription.language == "xscl")
-        before = _document.received_at < first.scalar_subquery()
-        with self._store.reading() as connection:
-            return int(connection.scalar(sa.select(sa.func.max(_document.number)).where(before)) or 0)
-
-    def _replay(self, after: int) -> None:
-        """Let joins meet the documents behind a number again; what they found then is in the store."""
-        while True:
-            asked = (
-                tables.document.select()
-                .where(_document.number > after, _document.stream.not_like(TENANT_NOTICES))
-                .order_by("number")
-                .limit(_AT_A_TIME)
+    def _rebuild(self, owners: Collection[str]) -> None:
+        """Make states from the stored documents alone. Each join meets those that came after its registration."""
+        joins = {owner: self._registrations(owner) for owner in owners}
+        first = {owner: min(each.changed_at for each in own) for owner, own in joins.items() if own}
+        start = history.last_document(self._store, before=min(first.values(), default=None))
+        with self._emptied(owners) as add:
+            due = (
+                (moment, partial(add, owner, list(together)))
+                for owner, own in joins.items()
+                for moment, together in groupby(sorted(own, key=_registered), _registered)
             )
-            with self._store.reading() as connection:
-                rows = connection.execute(asked).all()
-            if not rows:
-                return
-            self._broker.publish_many(
-                Document(row.document_id, row.payload, row.stream or None, row.timestamp, arrival=row.received_at)
-                for row in rows
-            )
-            after = rows[-1].number
+            full = self._replay(dict.fromkeys(first, start), sorted(due, key=itemgetter(0)))
+        for owner, since in first.items():
+            _log.warning("rebuilt the join state of %s from the documents stored since %s", _name(owner), _shown(since))
+            self._report_deleted(owner, joins[owner])
+            if owner in full:
+                message = "the joins' state was rebuilt from the stored documents, but its limit had no room for some"
+                self._report(DeadLetter("join_state", message, subscription_id=owner or None))
+        self._unsaved.update(owners)
+        self._save(owners)
+
+    def _replay(
+        self, after: Mapping[str, int], events: Iterable[tuple[datetime, Callable[[], object]]] = ()
+    ) -> set[str]:
+        """Let each owner's joins meet the stored documents after a number; what they found then is in the store.
+
+        Documents count as arriving when they first did. `events` are what else happened to the joins, in the order of
+        their times. Each is repeated before the first document that did not arrive earlier. Returns the owners whose
+        state had no room for some documents.
+        """
+        full: set[str] = set()
+        if not after:
+            return full
+        stored = history.documents_after(self._store, min(after.values()), self._streams(after))
+        reception, due = Reception(self._settings, is_replay=True), deque(events)
+        while page := list(islice(stored, _REPLAYED)):
+            start = 0
+            for position, (_, document) in enumerate(page):
+                while due and document.arrival is not None and due[0][0] <= document.arrival:
+                    full |= self._meet(page[start:position], after, reception)
+                    start = position
+                    due.popleft()[1]()
+            full |= self._meet(page[start:], after, reception)
+        return full
+
+    def _meet(self, stored: Sequence[tuple[int, Document]], after: Mapping[str, int], reception: Reception) -> set[str]:
+        """Let joins meet documents, given with their numbers; returns the owners whose state had no room for one."""
+        full: set[str] = set()
+        if not stored:
+            return full
+        documents = [document for _, document in stored]
+        arrived = reception.receive(documents, datetime.now(UTC))
+        for owner, positions in self._route(documents).items():
+            if owner in after and (broker := self._broker_of(owner)) is not None:
+                for start, end in _spans([at for at in positions if stored[at][0] > after[owner]]):
+                    joined = broker._session.join(broker.index, arrived.slice(start, end), threads=self._threads)
+                    self._unsaved.add(owner)
+                    if any(letter.kind == "state_limit" for letter in joined.dead_letters):
+                        full.add(owner)
+        self._covered = max(self._covered, stored[-1][0])
+        return full
+
+    def _report_deleted(self, owner: str, joins: Sequence[Registration]) -> None:
+        """Tell the owner if retention has deleted documents that the windows of its rebuilt joins reach back to."""
+        if (broker := self._broker_of(owner)) is None:
+            return
+        now, allowed = self._now().timestamp(), self._streams([owner])
+        complete_since: dict[str, float] = {}
+        for stream, days in self._keep_days.items():
+            if days is not None and (allowed is None or stream in allowed):
+                oldest = history.first_arrival(self._store, stream)
+                complete_since[stream] = min(now - days * 86_400, oldest.timestamp() if oldest else math.inf)
+        for name, reads, since in _needs(broker, joins):
+            if cut := [it for it, kept in complete_since.items() if since < kept and (reads is None or it in reads)]:
+                kept_since = _shown(datetime.fromtimestamp(complete_since[cut[0]], UTC))
+                message = (
+                    f"the join's state was rebuilt from the stored documents, but those of the stream {cut[0]!r} from "
+                    f"before {kept_since} are past keep_days; it misses what it would have found with them"
+                )
+                self._report(DeadLetter("join_state", message, subscription_id=name))
+
+    def _report(self, letter: DeadLetter) -> None:
+        """Tell the operator in the log, and the owner of the subscription by a dead letter."""
+        _log.error("%s", letter)
+        with self._store.writing() as connection:
+            write_letters(connection, [(None, letter)])
 
 
-def _digest(snapshot: Snapshot) -> tuple[int, bytes]:
-    return snapshot.document, hashlib.sha256(snapshot.content).digest()
+def _needs(broker: Broker, joins: Sequence[Registration]) -> Iterator[tuple[str, Collection[str] | None, float]]:
+    """Each join's id, the streams that it depends on (None: any), and the POSIX time since which it needs them."""
+    index, watermark_us = broker.index, broker._session.state.watermark_us
+    by_id = {each.subscription.subscription_id: each for each in joins}
+    extents = {name: extent for name in by_id if (extent := index.join_extent(name)) is not None}
+    windows_us = {name: math.inf if window_us is None else window_us for name, (_, window_us) in extents.items()}
+    published = {name: stream for name in extents if (stream := index.published_stream(name))}
+    derived_streams, upstream_us = set(published.values()), sum(windows_us[name] for name in published)
+    for name, (reads, _) in extents.items():
+        # A derived document stands for documents that are older by the windows of the joins that led to it.
+        reads_derived = not derived_streams.isdisjoint(reads)
+        window_us = windows_us[name] + (upstream_us if reads_derived else 0)
+        since = -math.inf if watermark_us is None else (watermark_us - window_us) / 1e6
+        reads_any = reads_derived or by_id[name].subscription.stream is None
+        yield name, None if reads_any else reads, max(since, by_id[name].changed_at.timestamp())
+
+
+def _spans(positions: Sequence[int]) -> Iterator[tuple[int, int]]:
+    """The start and the end of each run of consecutive positions.
+
+    >>> list(_spans([0, 1, 2, 5, 7, 8]))
+    [(0, 3), (5, 6), (7, 9)]
+    """
+    for _, run in groupby(enumerate(positions), lambda each: each[1] - each[0]):
+        own = [position for _, position in run]
+        yield own[0], own[-1] + 1
+
+
+def _name(owner: str) -> str:
+    return f"the tenant {tenant_of(owner)}" if owner else "the operator"
+
+
+def _shown(moment: datetime) -> str:
+    return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pyarrow as pa
@@ -484,13 +484,25 @@ def _upsert(
         name: sa.cast(sa.literal(value, known[name].type), known[name].type) for name, value in given.items()
     }
     values |= {name: sa.func.coalesce(incoming.c[name], values[name]) for name in options}
+    values["changed_at"] = sa.func.current_timestamp()
+    if connection.dialect.name == "sqlite":
+        # SQLite tells whole seconds, but a rebuild of a join's state must know which documents came after the join.
+        exact = sa.literal(datetime.now(UTC), tables.MOMENT)
+        values["changed_at"] = sa.case((incoming.c.language == "xscl", exact), else_=values["changed_at"])
     rows = sa.select(*(incoming.c[name] for name in FIELDS), *values.values()).where(sa.true())
-    columns = (*FIELDS, *given)
+    columns = (*FIELDS, *values)
     statement = insert(tables.subscription).from_select(columns, rows)
     replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
-    replacing["changed_at"] = sa.func.current_timestamp()
+    # A join that is registered again keeps its state, and so its time, unless silence is measured from that time.
+    continues = sa.and_(
+        known.language == "xscl",
+        statement.excluded.expect_every_seconds.is_(None),
+        *(known[name].is_not_distinct_from(statement.excluded[name]) for name in FIELDS),
+    )
     if can_isolate := has_tenants(connection):
         replacing |= dict.fromkeys(("is_isolated", "suspended_at", "suspended_reason"))
+        continues &= known.suspended_at.is_(None)
+    replacing["changed_at"] = sa.case((continues, known.changed_at), else_=statement.excluded.changed_at)
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
     if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)

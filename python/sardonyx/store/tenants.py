@@ -18,7 +18,7 @@ from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.scope import NOTICES, Scope, Tenant, tenant_of
 from sardonyx.store.sizes import bytes_of
 
-__all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Isolated", "delete", "delete_history", "save"]
+__all__ = ["ENDPOINT_COLUMNS", "WEIGHTS", "Holdings", "Registration", "delete", "delete_history", "save"]
 
 WEIGHTS = {"subscription_id": 8, "query": 32, "namespaces": 1, "stream": 1, "endpoint": 1, "area": 3}
 """How many bytes of memory a byte of each column of a subscription is estimated to take."""
@@ -30,12 +30,13 @@ _tenant, _subscription, _notification = tables.tenant.c, tables.subscription.c, 
 _OWNED = (_subscription.subscription_id, _notification.subscription_id, tables.dead_letter.c.subscription_id)
 
 
-class Isolated(NamedTuple):
-    """A tenant's join, or a subscription to one of its derived streams, with its stored ids."""
+class Registration(NamedTuple):
+    """A join, or a subscription to a tenant's derived stream, with its stored ids."""
 
     version: int
     subscription: Subscription
     is_suspended: bool
+    changed_at: datetime
 
 
 class Holdings:
@@ -121,13 +122,23 @@ class Holdings:
         asked = sa.select(key).where(is_prefixed(key, prefix), _subscription.stream.in_(streams))
         return [name for (name,) in self._rows(asked)]
 
-    def isolated(self, prefix: str | None = None) -> list[Isolated]:
+    def isolated(self, prefix: str | None = None) -> list[Registration]:
         """The isolated subscriptions of one tenant or of all, in the order of their registration."""
         asked = sa.select(tables.subscription).where(_subscription.is_isolated.is_not(None))
         if prefix is not None:
             asked = asked.where(is_prefixed(_subscription.subscription_id, prefix))
-        rows = sorted(self._rows(asked), key=lambda row: (row.version, row.number))
-        return [Isolated(row.version, as_subscription(row), row.suspended_at is not None) for row in rows]
+        return self._registrations(asked)
+
+    def operators_joins(self) -> list[Registration]:
+        """The joins that belong to no tenant and are not suspended, in the order of their registration."""
+        is_shared = _subscription.is_isolated.is_(None) & _subscription.suspended_at.is_(None)
+        return self._registrations(sa.select(tables.subscription).where(_subscription.language == "xscl", is_shared))
+
+    def _registrations(self, asked: sa.Select[Any]) -> list[Registration]:
+        return [
+            Registration(row.version, as_subscription(row), row.suspended_at is not None, row.changed_at)
+            for row in sorted(self._rows(asked), key=lambda row: (row.version, row.number))
+        ]
 
     def changed(self, since: int) -> dict[str, bool]:
         """The prefixes of subscriptions that changed after a version, each with whether an isolated one is new."""

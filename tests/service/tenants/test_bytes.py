@@ -10,7 +10,7 @@ import sqlalchemy as sa
 
 from sardonyx.service.tenants.sizes import subscription_bytes
 from sardonyx.store import tables
-from tests.service.tenants.conftest import JOIN, on_both
+from tests.service.tenants.conftest import on_both
 
 COPY = {"query": "<r>{/*}</r>", "language": "xquery"}
 SHOP = {"streams": {"shop": {}}}
@@ -246,16 +246,3 @@ def test_a_story_says_what_it_leaves_out(site):
 
 def test_a_cursor_that_is_no_number_is_refused(site):
     assert site.start().ask("GET", "/v1/events", headers={"Last-Event-ID": "12a"}).status_code == 422
-
-
-def test_a_tenant_is_told_when_its_joins_lose_their_state(site):
-    operator = site.start(**SHOP)
-    acme = site.tenant("acme")
-    acme.subscribe("join", JOIN, language="xscl")
-    operator.publish("shop", "o", "<order><sku>1</sku></order>")
-    site.running.close()
-    with closing(sqlite3.connect(site.service.settings.store_url)) as database, database:
-        assert database.execute("UPDATE sardonyx_join_snapshot SET content = x'00' WHERE tenant = 'acme'").rowcount
-    site.start(**SHOP)
-    (letter,) = acme.get("/v1/dead-letters")
-    assert "start empty" in letter["message"]

@@ -11,12 +11,12 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Arrived, JoinSession, sharing
+from sardonyx.joins.session import Arrived, sharing
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.store.matching import Matches
-from sardonyx.store.tenants import Isolated
+from sardonyx.store.tenants import Registration
 from sardonyx.subscriptions import tabular
 
 __all__ = ["JoinEngine", "Pattern"]
@@ -39,8 +39,7 @@ class JoinEngine:
     def __init__(self, owner: Owner) -> None:
         assert owner.scope.tenant is not None
         self.owner, self.tenant = owner, owner.scope.tenant
-        self._broker = Broker(owner.budget())
-        self.clear()
+        self.broker = Broker(owner.budget())
         self.versions: dict[str, int] = {}
         """Its joins and the readers of its derived streams, with the version of each."""
         self.extents: dict[str, Extent] = {}
@@ -48,46 +47,33 @@ class JoinEngine:
         """By an id that has the tenant's prefix."""
         self.state_bytes = 0
 
-    def clear(self) -> None:
-        """Forget all documents."""
-        settings = self._broker.settings
-        self._session = JoinSession(settings.joins, settings.limits.cost_limit)
-
-    def dump(self) -> bytes:
-        """The state, for `load`."""
-        return self._session.state.save(self._broker.index)
-
-    def load(self, state: bytes) -> None:
-        """Continue with a state. Raises `IndexFormatError`."""
-        self._session.state.restore(self._broker.index, state)
-
     def measure(self) -> None:
         """Update `state_bytes`."""
-        self.state_bytes = self._session.state.stats()["join_state_bytes"]
+        self.state_bytes = self.broker._session.state.stats()["join_state_bytes"]
 
-    def update(self, rows: Sequence[Isolated], report: Callable[[DeadLetter], None]) -> bool:
+    def update(self, rows: Sequence[Registration], report: Callable[[DeadLetter], None]) -> bool:
         """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused."""
         versions = {each.subscription.subscription_id: each.version for each in rows}
         if versions == self.versions:
             return False
-        self._broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
-        new = (row for version, row, _ in rows if self.versions.get(row.subscription_id) != version)
+        self.broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
+        new = (row for version, row, *_ in rows if self.versions.get(row.subscription_id) != version)
         shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
-        for letter in self._broker.register_many(shown, stored=True).refused:
+        for letter in self.broker.register_many(shown, stored=True).refused:
             report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
         self.versions = versions
-        self.extents = {name: extent for name in versions if (extent := extent_of(self._broker, name))}
+        self.extents = {name: extent for name in versions if (extent := extent_of(self.broker, name))}
         self.patterns = self._patterns(rows)
         return True
 
     def withhold(self, subscription_id: str) -> None:
         """Remove a subscription ahead of the next `update`."""
         if subscription_id in self.versions:
-            self._broker.unregister(subscription_id)
+            self.broker.unregister(subscription_id)
             self.versions = {**self.versions, subscription_id: -1}
             self.extents = {name: each for name, each in self.extents.items() if name != subscription_id}
 
-    def _patterns(self, rows: Sequence[Isolated]) -> dict[str, Pattern]:
+    def _patterns(self, rows: Sequence[Registration]) -> dict[str, Pattern]:
         joins = [each.subscription for each in rows if each.subscription.subscription_id in self.extents]
         table = pa.Table.from_pylist(list(map(tabular.row_of, joins)), tabular.SCHEMA)
         former = {str(each.row): each for each in self.patterns.values()}
@@ -120,8 +106,8 @@ class JoinEngine:
 
         What is wrong with a document itself is not reported.
         """
-        broker = self._broker
-        joined = self._session.join(broker.index, arrived)
+        broker = self.broker
+        joined = broker._session.join(broker.index, arrived)
         if not (joined.notifications or joined.dead_letters or joined.derived):
             return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
@@ -135,4 +121,4 @@ class JoinEngine:
 
     def mark_earlier(self, matches: Matches, documents: Sequence[Document]) -> None:
         """`Matches.mark_earlier`, given all new documents that it has had."""
-        matches.mark_earlier(self._broker, documents)
+        matches.mark_earlier(self.broker, documents)

@@ -30,9 +30,9 @@ from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived
-from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches
+from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.publishing import PublishPolicy, transaction
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import is_overtaken
@@ -63,7 +63,7 @@ class Publisher:
     """Writes documents in groups."""
 
     def __init__(
-        self, population: LiveSubscriptions, tenants: Tenants, joins: JoinMemory, tenant_joins: TenantJoins,
+        self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
         delayed: DelayedMatching, notices: Notices, result_copies_bytes: int | None, on_commit: OnCommit,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants

@@ -23,9 +23,9 @@ from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store
-from sardonyx.store.join_state import JoinMemory
 from sardonyx.store.maintenance.opening import start_id_rule
 from sardonyx.store.matching import Matches
+from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.records import Published
 
 __all__ = ["Publishing"]
@@ -55,8 +55,8 @@ class Publishing:
         self.population = population = LiveSubscriptions(store, settings)
         self.notices = Notices(store, tenants, clock, self._enqueue)
         self.delayed = DelayedMatching(population, tenants, self.notices, settings.broker, copies_bytes)
-        self.tenant_joins = TenantJoins(store, tenants)
-        self.joins = JoinMemory(store, population.index, settings.data / "joins")
+        self.tenant_joins = TenantJoins(store, tenants, clock)
+        self.joins = OperatorJoins(store, population.index, settings.data / "joins", settings.keep_days, clock.now)
         self.joins.restore()
         self._publisher = Publisher(
             population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, copies_bytes, on_commit

@@ -5,31 +5,30 @@ One shared index of the joins' patterns says which tenants a document concerns, 
 
 from __future__ import annotations
 
-import logging
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import islice, product
+from itertools import product
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.errors import SardonyxError
 from sardonyx.joins.session import Arrived, Reception
 from sardonyx.model import DeadLetter, Document
+from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.join_engine import JoinEngine
 from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
-from sardonyx.store.documents import write_letters
-from sardonyx.store.join_snapshots import Snapshot
+from sardonyx.store.join_state import AddJoins, JoinMemory
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.reading import history
 from sardonyx.store.scope import prefix_in
-from sardonyx.store.tenants import Holdings, Isolated
+from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.subscriptions import tabular
 
 __all__ = ["TenantJoins"]
@@ -38,35 +37,31 @@ _AT_A_TIME = 32
 """Documents that a tenant's joins get before one of them can be suspended."""
 _CONVERTED_BYTES = 2**20
 """Payloads are converted once there are so many bytes: a document is copied for each group that gets it."""
-_REPLAYED = 50
-_GROUP_TENANTS, _GROUP_BYTES = 200, 16 * 2**20
-"""Snapshots in one transaction."""
-_log = logging.getLogger("sardonyx")
 
 
-class TenantJoins:
-    """Its state outlives the process as snapshots in the store, and the documents since.
+class TenantJoins(JoinMemory):
+    """The joins of all tenants, each within its quotas. Their snapshots are in the store.
 
     What changes or saves state must run where documents are published; the rest is thread-safe.
     """
 
-    def __init__(self, store: Store, tenants: Tenants) -> None:
-        self._tenants, self._store, settings = tenants, store, tenants.settings
+    def __init__(self, store: Store, tenants: Tenants, clock: Clock) -> None:
+        self._tenants, settings = tenants, tenants.settings
+        super().__init__(store, settings.broker.joins, settings.keep_days, clock.now)
         self._patterns = Broker(within(settings.broker, settings.quotas))
         self._match_patterns = BrokerMatcher(self._patterns)
         self._reception = Reception(settings.broker.joins)
         self._engines: dict[str, JoinEngine] = {}
-        self._unsaved: set[str] = set()
         self._unmeasured: set[str] = set()
-        self._uncommitted: set[str] = set()
-        self._covered = self._advanced = history.last_document(self._store)
-        """The last document that the state reflects, and the last that all snapshots are known to."""
-        by_prefix: dict[str, list[Isolated]] = {}
+        self._advanced = self._covered
+        """The last document that all snapshots are known to cover."""
+        by_prefix: dict[str, list[Registration]] = {}
         for each in Holdings(self._store).isolated():
             by_prefix.setdefault(prefix_in(each.subscription.subscription_id), []).append(each)
         for prefix, rows in by_prefix.items():
             self._update(prefix, rows)
-        self._restore(list(self._engines))
+        self._uncommitted.update(self._engines)
+        self.repair()
 
     @property
     def is_used(self) -> bool:
@@ -111,7 +106,7 @@ class TenantJoins:
             self._replay(dict.fromkeys(self._engines, self._covered))
             self._covered = max(self._covered, last)
 
-    def _update(self, prefix: str, rows: Sequence[Isolated]) -> None:
+    def _update(self, prefix: str, rows: Sequence[Registration]) -> None:
         owner, former = self._tenants.owner_of(prefix), self._engines.get(prefix)
         rows = [each for each in rows if not each.is_suspended and owner.scope.tenant is not None]
         if not any(each.subscription.language == "xscl" for each in rows):
@@ -128,19 +123,13 @@ class TenantJoins:
                 [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version],
                 self._report,
             )
-            engine.load(former.dump())
+            engine.broker._load_state(former.broker._dump_state())
         if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)
             self._register_patterns([{"subscription_id": name, **each.row} for name, each in engine.patterns.items()])
             self._engines[prefix] = engine
             self._unsaved.add(prefix)
             self._unmeasured.add(prefix)
-
-    def _report(self, letter: DeadLetter) -> None:
-        """Tell the operator in the log, and the tenant by a dead letter."""
-        _log.error("%s", letter)
-        with self._store.writing() as connection:
-            write_letters(connection, [(None, letter)])
 
     def _register_patterns(self, rows: list[dict[str, object]]) -> None:
         index = self._patterns.index
@@ -223,78 +212,40 @@ class TenantJoins:
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 
     def commit(self, last_document: int) -> None:
-        """The documents up to this number are stored."""
-        self._covered = max(self._covered, last_document)
-        self._unsaved |= self._uncommitted
+        """As `JoinMemory.commit`; the next `measure` looks at the states that changed."""
         self._unmeasured |= self._uncommitted
-        self._uncommitted = set()
+        super().commit(last_document)
 
-    def repair(self) -> None:
-        """Restore the state of the tenants whose joins have met documents that were not stored after all."""
-        if self._uncommitted:
-            self._restore(self._uncommitted)
-            self._uncommitted = set()
+    def _broker_of(self, owner: str) -> Broker | None:
+        engine = self._engines.get(owner)
+        return None if engine is None else engine.broker
 
-    def _restore(self, prefixes: Collection[str]) -> None:
-        after: dict[str, int] = {}
-        for prefix in prefixes:
-            engine = self._engines[prefix]
-            snapshot = join_snapshots.load(self._store, engine.tenant.tenant_id)
-            engine.clear()
-            if snapshot is None:
-                continue
-            try:
-                engine.load(snapshot.content)
-            except SardonyxError as error:
-                message = f"the joins of the tenant {engine.tenant.tenant_id} start empty: {error}"
-                self._report(DeadLetter(error.kind, message, subscription_id=prefix))
-            else:
-                after[prefix] = snapshot.document
-                self._unsaved.discard(prefix)
-        self._replay(after)
+    def _streams(self, owners: Collection[str]) -> Collection[str]:
+        return {stream for prefix in owners for stream in self._engines[prefix].tenant.streams}
 
-    def _replay(self, after: Mapping[str, int]) -> None:
-        """Let each tenant's joins meet the stored documents after a number; what they found then is in the store."""
-        if not after:
-            return
-        streams = {stream for prefix in after for stream in self._engines[prefix].tenant.streams}
-        stored = history.documents_after(self._store, min(after.values()), streams)
-        while some := list(islice(stored, _REPLAYED)):
-            documents = [document for _, document in some]
-            routes = {
-                prefix: new
-                for prefix, positions in self._route(documents).items()
-                if prefix in after and (new := [at for at in positions if some[at][0] > after[prefix]])
-            }
-            for prefixes, own in self._convert(documents, routes):
-                for prefix in prefixes:
-                    self._engines[prefix].publish(own)
-                    self._unsaved.add(prefix)
-            self._covered = max(self._covered, some[-1][0])
+    def _registrations(self, owner: str) -> Sequence[Registration]:
+        rows = Holdings(self._store).isolated(owner)
+        return [each for each in rows if each.subscription.language == "xscl" and not each.is_suspended]
 
-    def unsaved(self) -> list[list[str]]:
-        """The tenants whose snapshot is outdated, in groups that are quick to `save`."""
-        return self._groups(list(self._unsaved))
+    @contextmanager
+    def _emptied(self, owners: Collection[str]) -> Iterator[AddJoins]:
+        held: dict[str, list[Registration]] = {prefix: [] for prefix in owners}
 
-    def _groups(self, prefixes: Iterable[str]) -> list[list[str]]:
-        groups: list[list[str]] = []
-        size = 0
-        for prefix in prefixes:
-            if not groups or size > _GROUP_BYTES or len(groups[-1]) == _GROUP_TENANTS:
-                groups.append([])
-                size = 0
-            groups[-1].append(prefix)
-            size += self.state_bytes(prefix)
-        return groups
+        def add(prefix: str, joins: Sequence[Registration]) -> None:
+            held[prefix] += joins
+            self._update(prefix, held[prefix])
+
+        for prefix in owners:
+            self._patterns.unregister(self._engines[prefix].patterns)
+            self._engines[prefix] = JoinEngine(self._engines[prefix].owner)
+        yield add
+        for prefix in owners:
+            self._update(prefix, Holdings(self._store).isolated(prefix))
 
     def save(self, prefixes: Iterable[str]) -> None:
         """Write the snapshots of some tenants, if they are outdated."""
         self._catch_up()
-        for group in self._groups(self._unsaved.intersection(prefixes)):
-            engines = {prefix[1:-1]: self._engines.get(prefix) for prefix in group}
-            snapshots = {name: Snapshot(self._covered, each.dump()) if each else None for name, each in engines.items()}
-            join_snapshots.save(self._store, snapshots)
-            self._unsaved.difference_update(group)
+        self._save(prefixes)
 
     def advance(self) -> None:
         """Record that unchanged snapshots cover all documents so far, so that a restart replays fewer."""

@@ -36,15 +36,17 @@ _state = tables.store.c
 _subscription, _document, _told = tables.subscription.c, tables.document.c, tables.notification.c
 
 # A database that read the subscriptions first would read all of them.
-_FOUND = sa.text("""
+_FOUND = """
 SELECT s.number, count(*), min(n.notified_at), max(n.notified_at)
 FROM notification AS n CROSS JOIN subscription AS s
 WHERE n.number > :after AND n.number <= :up_to AND s.subscription_id = n.subscription_id
-    AND s.number > :counted AND n.notified_at >= s.changed_at
+    AND s.number > :counted AND n.notified_at >= {changed_at}
     AND NOT EXISTS (SELECT 1 FROM document AS d WHERE d.number = n.document
         AND (d.stream = :notices OR d.stream LIKE :own_notices))
 GROUP BY s.number ORDER BY s.number
-""")
+"""
+_CHANGED_AT = {"sqlite": "substr({}.changed_at, 1, 19)", "postgresql": "{}.changed_at"}
+"""On SQLite notifications have whole seconds, while the registration of a join has microseconds."""
 
 _ADD = """
 UPDATE subscription SET
@@ -53,17 +55,19 @@ UPDATE subscription SET
     last_matched_at = found.last_at,
     silence_told_at = NULL
 FROM ({rows}) AS found
-WHERE subscription.number = found.number AND found.last_at >= subscription.changed_at
+WHERE subscription.number = found.number AND found.last_at >= {changed_at}
 """
 _ADD_ROWS = {
     "sqlite": _ADD.format(
+        changed_at=_CHANGED_AT["sqlite"].format("subscription"),
         rows="SELECT json_extract(value, '$[0]') AS number, json_extract(value, '$[1]') AS matches, "
-        "json_extract(value, '$[2]') AS first_at, json_extract(value, '$[3]') AS last_at FROM json_each(?)"
+        "json_extract(value, '$[2]') AS first_at, json_extract(value, '$[3]') AS last_at FROM json_each(?)",
     ),
     "postgresql": _ADD.format(
+        changed_at=_CHANGED_AT["postgresql"].format("subscription"),
         rows="SELECT (value ->> 0)::bigint AS number, (value ->> 1)::bigint AS matches, "
         "(value ->> 2)::timestamptz AS first_at, (value ->> 3)::timestamptz AS last_at "
-        "FROM json_array_elements(%s::json) AS given (value)"
+        "FROM json_array_elements(%s::json) AS given (value)",
     ),
 }
 
@@ -87,7 +91,8 @@ def count_matches(store: Store, up_to: int, *, can_wait: bool = False) -> bool:
             connection.execute(sa.update(tables.store).values(counting_up_to=end, counted_subscription=0))
     given = {"after": after, "up_to": end, "counted": counted, "notices": NOTICES, "own_notices": TENANT_NOTICES}
     with store.reading() as connection:
-        found = connection.execute(_FOUND, given)
+        changed_at = _CHANGED_AT[connection.dialect.name].format("s")
+        found = connection.execute(sa.text(_FOUND.format(changed_at=changed_at)), given)
         for rows in found.partitions(_WRITTEN_AT_A_TIME):
             _add(store, rows)
     with store.writing() as connection:

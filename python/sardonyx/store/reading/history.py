@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
 from typing import Any
 
 import sqlalchemy as sa
 
 from sardonyx.model import Document
 from sardonyx.store import Store, tables
-from sardonyx.store.scope import EVERYTHING, Scope
+from sardonyx.store.scope import EVERYTHING, TENANT_NOTICES, Scope
 
 _PAGE_ROWS = 50
 _INLINE_BYTES = 64 * 1024
@@ -31,10 +32,10 @@ def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING
         page = scope.newest_documents(query, stream, _PAGE_ROWS, _document.number < rows[-1].number)
 
 
-def documents_after(store: Store, number: int, streams: Collection[str]) -> Iterator[tuple[int, Document]]:
-    """The documents of some streams after a number, with their numbers, oldest first."""
+def documents_after(store: Store, number: int, streams: Collection[str] | None) -> Iterator[tuple[int, Document]]:
+    """The documents after a number, with their numbers, oldest first. Without `streams`, all but tenants' notices."""
     # Through the index on `stream`, each page would sort all that is left.
-    is_wanted = (_document.stream + "").in_(streams)
+    is_wanted = _document.stream.not_like(TENANT_NOTICES) if streams is None else (_document.stream + "").in_(streams)
     query = tables.document.select().where(is_wanted).order_by("number").limit(_PAGE_ROWS)
     while True:
         with store.reading() as connection:
@@ -42,14 +43,24 @@ def documents_after(store: Store, number: int, streams: Collection[str]) -> Iter
         if not rows:
             return
         for row in rows:
-            yield row.number, Document(row.document_id, row.payload, row.stream, row.timestamp, arrival=row.received_at)
+            stream = row.stream or None
+            yield row.number, Document(row.document_id, row.payload, stream, row.timestamp, arrival=row.received_at)
         number = rows[-1].number
 
 
-def last_document(store: Store) -> int:
-    """The number of the newest document; 0 if there is none."""
+def last_document(store: Store, before: datetime | None = None) -> int:
+    """The number of the newest document, or of the newest that arrived `before` a time; 0 if there is none."""
+    asked = sa.select(sa.func.max(_document.number))
     with store.reading() as connection:
-        return int(connection.scalar(sa.select(sa.func.max(_document.number))) or 0)
+        return int(connection.scalar(asked if before is None else asked.where(_document.received_at < before)) or 0)
+
+
+def first_arrival(store: Store, stream: str) -> datetime | None:
+    """When the oldest document that a stream still has arrived; None if it has none."""
+    asked = sa.select(_document.received_at).where(_document.stream == stream).order_by(_document.number).limit(1)
+    with store.reading() as connection:
+        arrival: datetime | None = connection.scalar(asked)
+    return arrival
 
 
 def payload_of(store: Store, number: int) -> bytes | None:

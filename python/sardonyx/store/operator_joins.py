@@ -1,0 +1,153 @@
+"""`OperatorJoins`: the state of the joins that belong to no tenant, which run in the broker of the filters."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from datetime import datetime
+from pathlib import Path
+
+from sardonyx.broker import Broker, _processors
+from sardonyx.model import Document
+from sardonyx.store import SavedIndex, Store
+from sardonyx.store.db.fence import fence_of
+from sardonyx.store.join_snapshots import OPERATOR, Snapshot
+from sardonyx.store.join_state import AddJoins, JoinMemory
+from sardonyx.store.reading.history import last_document
+from sardonyx.store.tenants import Holdings, Registration
+from sardonyx.system import durable
+from sardonyx.system.folders import numbered
+
+__all__ = ["OperatorJoins"]
+
+_log = logging.getLogger("sardonyx")
+
+
+class OperatorJoins(JoinMemory):
+    """The `JoinMemory` of a `SavedIndex`.
+
+    The process that has claimed a PostgreSQL store keeps the snapshot there, for its successor. Any other keeps a file
+    in `folder`: it may not have met all documents.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        index: SavedIndex,
+        folder: Path,
+        keep_days: Mapping[str, float | None],
+        now: Callable[[], datetime],
+    ) -> None:
+        super().__init__(store, index.broker.settings.joins, keep_days, now)
+        self._index, self._folder, self._name = index, folder, store.identity
+        self._threads = index.broker.settings.threads or _processors()
+        self._saved_version = index.joins_version
+        self._written: tuple[int, bytes] | None = None
+        """The digest of the snapshot in the database, if the state descends from it."""
+        self._stand_in: Broker | None = None
+        """Holds the joins during a rebuild: other threads must find all subscriptions in the real broker."""
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether joins changed since the last `save`; after a restart, new ones would meet earlier documents."""
+        if not self.is_used:
+            return self._is_shared and self._written is not None
+        return self._saved_version != self._index.joins_version or self._is_local
+
+    @property
+    def is_used(self) -> bool:
+        """Whether there are joins."""
+        return self._index.broker.index.view().joins > 0
+
+    @property
+    def _is_shared(self) -> bool:
+        return fence_of(self._store.engine) is not None
+
+    @property
+    def _is_local(self) -> bool:
+        """Whether the database should have a snapshot of this state, but only the folder has one."""
+        return self._is_shared and self._written is None
+
+    def save(self) -> None:
+        """Write the state, if there are joins."""
+        version = self._index.joins_version
+        self.repair()
+        self._covered = last_document(self._store)
+        self._unsaved.add(OPERATOR)
+        self._save([OPERATOR])
+        self._saved_version = version
+
+    def restore(self) -> None:
+        """Bring the state to what it was after the last document of the store."""
+        self._uncommitted.add(OPERATOR)
+        self.repair()
+        if self.is_used and self._is_local:
+            self.save()
+
+    def _broker_of(self, _owner: str) -> Broker | None:
+        if self._stand_in is not None:
+            return self._stand_in
+        return self._index.broker if self.is_used else None
+
+    def _streams(self, _owners: Collection[str]) -> None:
+        return None
+
+    def _route(self, documents: Sequence[Document]) -> Mapping[str, Sequence[int]]:
+        return {OPERATOR: range(len(documents))}
+
+    def _registrations(self, _owner: str) -> Sequence[Registration]:
+        return Holdings(self._store).operators_joins()
+
+    @contextmanager
+    def _emptied(self, _owners: Collection[str]) -> Iterator[AddJoins]:
+        self._covered, self._written = last_document(self._store), None
+        self._stand_in = stand_in = Broker(self._index.broker.settings)
+        try:
+            yield lambda _, joins: stand_in.register_many([each.subscription for each in joins], stored=True)
+        finally:
+            self._stand_in = None
+        self._index.broker._load_state(stand_in._dump_state())
+
+    def _files(self) -> list[tuple[int, Path]]:
+        """The files of this store with the number of their last document, newest first."""
+        return numbered(self._folder, self._name, ".state")
+
+    def _read(self, owner: str) -> Iterator[tuple[str, Snapshot]]:
+        is_postgresql = self._store.engine.dialect.name == "postgresql"
+        stored, last = list(super()._read(owner)) if is_postgresql else [], last_document(self._store)
+        self._written = None
+        for number, path in self._files():
+            try:
+                if number > last:
+                    # The store was restored from a backup.
+                    path.unlink(missing_ok=True)
+                elif all(number > snapshot.document for _, snapshot in stored):
+                    yield f"the state file '{path}'", Snapshot(number, path.read_bytes())
+            except OSError as error:
+                _log.error("rebuilding the join state of the operator from stored documents: %s", error)
+        for place, snapshot in stored:
+            self._written = _digest(snapshot)
+            yield place, snapshot
+
+    def _write(self, snapshots: Mapping[str, Snapshot | None]) -> None:
+        snapshot, kept = snapshots[OPERATOR], None
+        if self._is_shared:
+            digest = None if snapshot is None else _digest(snapshot)
+            if snapshot is None or digest != self._written:
+                super()._write(snapshots)
+            self._written = digest
+        elif snapshot is None:
+            return
+        else:
+            kept = self._folder / f"{self._name}-{snapshot.document}.state"
+            durable.write_bytes(kept, snapshot.content)
+        # Files with greater numbers are of a store that a backup replaced, or of documents that are deleted.
+        for _, path in self._files():
+            if path != kept:
+                path.unlink(missing_ok=True)
+
+
+def _digest(snapshot: Snapshot) -> tuple[int, bytes]:
+    return snapshot.document, hashlib.sha256(snapshot.content).digest()
