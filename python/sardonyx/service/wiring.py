@@ -17,6 +17,7 @@ from sardonyx.service.delivery.dispatcher import Dispatcher
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.metrics import Metrics
+from sardonyx.service.publishing.remarks import Remarks
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.tenants.keys import Keys, read_key_file
@@ -64,7 +65,8 @@ class Stages:
         self.keys = Keys(store, settings, clock)
         self.publishing = Publishing(store, settings, self.tenants, clock, self._committed, is_claimed=lock is not None)
         population = self.publishing.population
-        self.intake = Intake(Queries(store), population, settings, self.publishing.match_envelope)
+        self.intake = Intake(store, settings, self.publishing)
+        self.remarks = Remarks(population.streams)
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
         self.delivery = Dispatcher(
@@ -95,7 +97,7 @@ class Stages:
     def _committed(self, published: Sequence[Published], seconds: float) -> None:
         self.log.look()
         self.metrics.published(published, seconds)
-        self.intake.count(published)
+        self.remarks.note(published)
 
     def _add_gauges(self) -> None:
         gauge, publishing = self.metrics.gauge, self.publishing

@@ -10,6 +10,7 @@ import pytest
 
 from sardonyx import Subscription
 from sardonyx.service import Service
+from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.store import Delivery
 from sardonyx.store.records import Published, Registered
 from tests.service.conftest import make
@@ -35,7 +36,8 @@ class Driver:
         return self.service.register(Subscription(name, query, stream=stream, **fields), Delivery(area=area), delay)
 
     def post(self, *payloads: str | bytes, stream: str = "cap") -> list[Published]:
-        documents = [each for payload in payloads for each in self.service.intake.documents(stream, payload, "body")]
+        read = self.service.intake.read
+        documents = [each for payload in payloads for each in read(Message(payload, "body"), stream, FILES)]
         return self.run(self.service.publish_many(documents))
 
     def log(self, name: str) -> list[tuple[str, str | None]]:

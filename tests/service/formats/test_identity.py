@@ -8,7 +8,8 @@ from fastapi.testclient import TestClient
 from sardonyx import Document
 from sardonyx.profiles import Profile
 from sardonyx.service import Service
-from sardonyx.service.intake.deduplication import documents_of, fingerprint, publish
+from sardonyx.service.contracts.messages import FILES, Message
+from sardonyx.service.publishing.identity import fingerprint
 from tests.service.formats.conftest import Driver
 from tests.support.formats import alert, invoice, sbdh, statement
 from tests.support.shared_data import DATA, needs_data
@@ -39,7 +40,7 @@ def test_equal_numbers(driver: Driver, stream: str, name: str, first: str, secon
     assert [(each.document_id, each.is_duplicate) for each in again] == [(two.document_id, True), (name, True)]
     changed = driver.post(first + "<!-- new -->", second + "<!-- new -->", stream=stream)
     assert [each.refused and each.refused.kind for each in changed] == ["document_differs"] * 2
-    driver.run(publish(driver.service, documents_of(driver.service, stream, second, "file.xml")))
+    driver.run(driver.service.intake.publish([Message(second, "file.xml")], stream, FILES))
     assert len(driver.service.documents()) == 2
 
 

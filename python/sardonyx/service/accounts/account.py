@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -29,8 +28,11 @@ from sardonyx.reports import RegisterReport
 from sardonyx.service.accounts import backtesting, retries
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.contracts.messages import REPLAYS, Message
+from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.publishing.recipients import DraftRecipient
 from sardonyx.service.publishing.references import UNSTORED, References
+from sardonyx.service.publishing.registration_warnings import area_warning, deferred_warnings, stream_warning
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import StreamSettings
 from sardonyx.service.tenants import admission
@@ -123,8 +125,7 @@ class Account(Queries):
         if tenant is not None and stream not in tenant.publish_streams:
             own = ", ".join(map(repr, tenant.publish_streams)) or "none"
             raise ForbiddenStreamError(f"you may not publish to the stream {stream!r}; you may to: {own}")
-        if stream == NOTICES or self.stages.tenants.owner_of(stream).tenant_id is not None:
-            raise InvalidFieldError(f"only the service publishes to the stream {stream!r}; choose another name")
+        self.stages.tenants.require_open(stream)
 
     async def publish(self, document: Document) -> Published:
         """Store a document, match it and log its notifications, in one transaction.
@@ -162,8 +163,8 @@ class Account(Queries):
             return published
         name, stream, payload = known
         # A name that the store cannot hold is not kept.
-        name = name or hashlib.blake2b(payload, digest_size=16).hexdigest()
-        again = await asyncio.to_thread(self.stages.intake.again, Document(name, payload, stream))
+        message = Message(payload, document_id=name or content_id(payload))
+        (again,) = await asyncio.to_thread(self.stages.intake.documents, message, stream, REPLAYS)
         published = await self.publish(again)
         if published.refused is None:
             await asyncio.to_thread(self.discard, dead_letter)
@@ -253,7 +254,7 @@ class Account(Queries):
             or subscription.language == "xscl"
             or has_lookup(subscription.query, subscription.language)
         ):
-            warnings += self.stages.intake.deferred_warnings(subscription, self.streams)
+            warnings += deferred_warnings(self._publishing.population.streams, subscription, self.streams)
         return Registered(name, report.generation, known is None, tuple(warnings))
 
     def _hinted(self, letter: DeadLetter, subscription: Subscription) -> DeadLetter:
@@ -322,7 +323,9 @@ class Account(Queries):
     def _stream_warning(self, stream: str | None, has_area: bool) -> str | None:
         owner = self.stages.tenants.owner_of(stream)
         is_checked = self.scope.tenant is not None or owner.tenant_id is not None  # admission refuses a wrong name
-        return self.stages.intake.stream_warning(stream and self.scope.shown(stream), has_area, is_checked)
+        streams, shown = self._publishing.population.streams, stream and self.scope.shown(stream)
+        mistyped = None if is_checked else stream_warning(streams, self, shown, has_area)
+        return mistyped or (area_warning(streams, shown) if has_area else None)
 
     def unregister(self, subscription_id: str) -> None:
         """Remove a subscription. Raises `UnknownSubscriptionError`."""

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import datetime
 from functools import cached_property
 from tempfile import SpooledTemporaryFile
@@ -21,12 +19,12 @@ from sardonyx.model import Document
 from sardonyx.service.access.bodies import HUGE_BYTES, LARGE_BYTES
 from sardonyx.service.access.validation import media_type
 from sardonyx.service.api import lines
+from sardonyx.service.contracts.messages import UPLOADS, Message
+from sardonyx.service.intake.intake import whole
 from sardonyx.service.problems import Problem
-from sardonyx.service.publishing.identity import Incoming
+from sardonyx.service.publishing.identity import was_wrapped
 from sardonyx.service.service import Service
 from sardonyx.settings import Limits
-from sardonyx.store.documents import as_bytes, is_storable
-from sardonyx.store.reading.history import payload_of
 from sardonyx.system.memory import release_memory
 
 __all__ = ["Upload"]
@@ -61,7 +59,7 @@ class Upload:
         while self._has_more and len(body) <= LARGE_BYTES:
             body += await self._receive()
         self._start = start = bytes(body)
-        if not self._document_id or _may_be_large(start) or self._service.intake.may_be_envelope(self.stream, start):
+        if _may_be_large(start) or not self._is_final(self._document_id, start):
             return None
         return self._decoded(start)
 
@@ -172,41 +170,24 @@ class Upload:
         return Document(self._document_id or "", payload, self.stream, self._timestamp)
 
     def _contents(self, document: Document) -> list[Document]:
-        """The documents in an envelope, or the document itself. An id from the publisher outranks those they state."""
-        intake, given, payload = self._service.intake, document.document_id, document.payload or b""
-        limit = self._service.settings.broker.limits.document_bytes
-        name = given or _hash(payload)
-        whole = [document if given else Document(name, document.payload, self.stream, document.timestamp)]
-        is_envelope = intake.may_be_envelope(self.stream, payload)
-        if (given and not is_envelope) or len(payload) > limit:
-            return whole
-        if is_envelope and (
-            intake.keeps_upload(self.stream, payload, bool(given))
-            or not is_storable(name)
-            or self._is_stored(name, payload)
-        ):
-            return whole
+        """The documents in an envelope, or the document itself."""
+        intake, payload = self._service.intake, document.payload or b""
+        if self._is_final(document.document_id, payload):
+            return [document]
+        message = Message(payload, document_id=document.document_id, timestamp=document.timestamp)
         try:
-            found = intake.documents(self.stream, payload, name, self._limits if is_envelope else None)
+            found = intake.read(message, self.stream, UPLOADS, self._limits)
         except DocumentError as error:
-            if is_envelope and isinstance(error, LimitError):
+            if isinstance(error, LimitError) and intake.may_be_envelope(self.stream, payload):
                 raise self._unreadable(error, "the envelope") from None
-            return [Incoming(name, payload, self.stream, document.timestamp)]  # publishing makes the dead letter
-        for position, each in enumerate(found):
-            if given and isinstance(each, Incoming):
-                own = f"{given}#{position}" if position else given
-                found[position] = replace(each, document_id=own, has_stated_id=False)
-            elif not is_envelope and isinstance(each, Incoming):
-                fields = (each.document_id, payload, self.stream, document.timestamp)
-                return [Incoming(*fields, each.facts, each.has_stated_id, former_id=name)]
-        if is_envelope:  # each part repeats the namespaces that it inherits
+            return [whole(message, self.stream, UPLOADS)]
+        if was_wrapped(found[0]):  # each part repeats the namespaces that it inherits
             self._keep(max(0, sum(len(each.payload or b"") for each in found) - len(payload)))
-        return [replace(each, timestamp=document.timestamp) for each in found]
+        return found
 
-    def _is_stored(self, name: str, payload: bytes | str) -> bool:
-        """Whether this is a retry of an envelope that was stored whole."""
-        number = self._service.document_number(self.stream, name)
-        return number is not None and payload_of(self._service.store, number) == as_bytes(payload)
+    def _is_final(self, document_id: str | None, payload: bytes | str) -> bool:
+        """Whether intake has nothing to decide, because the publisher gave the id and there is no envelope."""
+        return bool(document_id) and not self._service.intake.may_be_envelope(self.stream, payload)
 
     def _keep(self, size: int) -> None:
         """Account for bytes that unpacking has added."""
@@ -217,8 +198,3 @@ class Upload:
 
 def _may_be_large(start: bytes) -> bool:
     return len(start) > LARGE_BYTES or container_format(start[:HEAD_BYTES]) is not None
-
-
-def _hash(payload: bytes | str) -> str:
-    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
-    return hashlib.blake2b(data, digest_size=16).hexdigest()

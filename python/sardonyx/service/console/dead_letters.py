@@ -16,6 +16,7 @@ from sardonyx.service.access.stored import download, turn_by_number
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import HEADERS, Pages, place, route_class
 from sardonyx.service.console.source_text import Mark, as_text, lines
+from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.store.records import Published, StoredLetter
 
@@ -138,7 +139,7 @@ def router(pages: Pages) -> APIRouter:
         known = await asyncio.to_thread(account.dead_letter_payload, number)
         if known is None:
             return None
-        answer = await account.publish(Document(known[0], text, known[1]))
+        answer = await account.publish(Document(known[0] or content_id(text), text, known[1]))
         gone = number if answer.refused is None else answer.dead_letter
         if gone is not None and (answer.refused is None or gone != number):
             await asyncio.to_thread(account.discard, gone)

@@ -72,7 +72,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             endpoints=account.endpoints(only_unhealthy=True, limit=5),
             suspended=account.subscriptions(only_suspended=True, limit=6),
             delivery=account.delivery_totals(),
-            unrecognised={} if account.tenant_id else dict(service.intake.unrecognised),
+            unrecognised={} if account.tenant_id else account.stages.remarks.unrecognised,
             streams=account.streams,
             publish_command=None if account.tenant_id else _publish_command(service, request),
         )

@@ -8,6 +8,7 @@ from sardonyx.model import Subscription
 from sardonyx.service.accounts import backtesting
 from sardonyx.service.accounts.account import Account
 from sardonyx.service.console.rendering import counted
+from sardonyx.service.publishing.registration_warnings import area_warning
 from sardonyx.store.records import Backtest
 
 __all__ = ["ignored_area", "why_none"]
@@ -15,7 +16,7 @@ __all__ = ["ignored_area", "why_none"]
 
 def ignored_area(account: Account, draft: Subscription, area: str | None) -> list[str]:
     """The warning of registration, if a draft has an area and its stream cannot have any."""
-    found = account.stages.intake.stream_warning(draft.stream, area is not None, is_checked=True)
+    found = None if area is None else area_warning(account.stages.publishing.population.streams, draft.stream)
     return [] if found is None else [f"Note: {found}"]
 
 

@@ -1,172 +1,227 @@
-"""`Intake`: turns a payload into the documents of a stream, and counts those in another format."""
+"""`Intake`: turns the messages of every origin into documents, and publishes those of sources."""
 
 from __future__ import annotations
 
-import logging
-import re
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime
-from difflib import get_close_matches
 from typing import NamedTuple
 
-from sardonyx.errors import UnknownSubscriptionError
-from sardonyx.inputs.envelopes import Envelope, root_name
-from sardonyx.model import Document, Subscription
-from sardonyx.service.publishing.identity import Incoming, facts_of, fingerprint
-from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.errors import DocumentError, InvalidFieldError
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.inputs.feeds import Entry
+from sardonyx.inputs.parsed import parsed
+from sardonyx.model import DeadLetter, Document
+from sardonyx.profiles import Profile
+from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
+from sardonyx.service.contracts.messages import FILES, MESSAGES, Message, Policy
+from sardonyx.service.intake.deduplication import new_documents, not_published_whole
+from sardonyx.service.intake.envelopes import EnvelopeMatcher
+from sardonyx.service.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
+from sardonyx.service.publishing.references import References
+from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.settings import Limits
-from sardonyx.store.documents import LONGEST_NAME
+from sardonyx.store import Store, sources
+from sardonyx.store.documents import LONGEST_NAME, is_storable, refusal
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.maintenance.counting import NOTICES
-from sardonyx.store.matching import Matcher
+from sardonyx.store.reading.history import payload_of
 from sardonyx.store.reading.queries import Queries
-from sardonyx.store.records import Published
 
-__all__ = ["Intake", "Unrecognised"]
+__all__ = ["Intake", "Receipt", "whole"]
 
-_logger = logging.getLogger("sardonyx")
-_CHECKED = 1000
-_WITHOUT_NAMESPACE = re.compile(r"name\(|\*:|(?:^|\bin\s)\s*/\*/|(?:^|[.(\[\s])//(?:[*@]|text\(|node\()|^[^:]*$")
-"""Ways for a query to reach into an envelope without naming it."""
+_AT_A_TIME = 100
+
+_Refused = tuple[Document, DeadLetter]
 
 
-class Unrecognised(NamedTuple):
-    """The documents of a stream that its profile did not recognise."""
+class Receipt(NamedTuple):
+    """What became of a source's messages."""
 
-    total: int
-    last: Published
+    new: int
+    """Documents that went to publishing, where a malformed one becomes a dead letter."""
+    duplicates: int
+    """Documents that the store had already."""
+    refused: int
+    """Messages that became dead letters without being read."""
 
 
 class Intake:
-    """Reads payloads with the profiles of their streams. Thread-safe, except for `count`."""
+    """Holds the rules for ids and envelopes. Thread-safe; the synchronous methods may block, unless they say so."""
 
-    def __init__(
-        self, queries: Queries, population: LiveSubscriptions, settings: ServiceSettings, match: Matcher
-    ) -> None:
-        """`match` gets an envelope and then its contents, and must be thread-safe."""
-        self._match = match
-        self._queries, self._population, self._settings = queries, population, settings
-        self._checked: set[str] = set()
-        self.unrecognised: dict[str | None, Unrecognised] = {}
-        """By stream, since the service started."""
+    def __init__(self, store: Store, settings: ServiceSettings, publishing: Publishing) -> None:
+        self._store, self._settings, self._publishing = store, settings, publishing
+        self._queries, self._limits = Queries(store), settings.broker.limits
+        self._envelopes = EnvelopeMatcher(self._queries, publishing)
+        self.profile: Callable[[str | None], Profile | None] = publishing.population.profile
+        """Gives the format of a stream, if it has one."""
         self.quiet_polls: dict[tuple[str, str], tuple[datetime, datetime]] = {}
         """By source and stream: when a poll found nothing new and was not stored, and when the next is due."""
 
-    def documents(self, stream: str, payload: bytes | str, name: str, limits: Limits | None = None) -> list[Document]:
-        """The contents of an envelope, or else the payload itself, with the ids and times that they state.
+    def read(
+        self, message: Message, stream: str | None, policy: Policy, limits: Limits | None = None
+    ) -> list[Document]:
+        """The contents of an envelope, or else the payload itself, with their ids and times.
 
-        `name` is the fallback id. Raises `DocumentError` if the stream's profile cannot read the payload.
+        Publishing may still lengthen an id that is taken. `limits` replace the broker's for unwrapping. Raises
+        `DocumentError` if the stream's profile cannot read the payload.
         """
-        profile = self._population.profile(stream)
-        if profile is None:
-            return [Document(name, payload, stream)]
-        contents = profile.unwrap(payload, limits or self._settings.broker.limits) if self._envelopes(stream) else []
-        if not contents:
-            facts = profile.facts(payload, brief=True)
-            stated = facts.document_id
-            return [Incoming(stated or name, payload, stream, facts.timestamp, facts, stated is not None)]
-        self._check_deferred(stream)
-        matches = self._envelope_matches(stream, payload, contents)
+        stream, payload, given = message.stream or stream, message.payload, message.document_id
+        profile = self.profile(stream)
+        if profile is None or stream is None or payload is None or len(payload) > self._limits.document_bytes:
+            return [whole(message, stream, policy)]
+        name, handling = _name(message), self._handling(profile, payload, stream, policy, bool(given))
+        if handling == "keep" or (handling == "unwrap" and policy.finds_retries and self._keeps(stream, name, payload)):
+            return [whole(message, stream, policy)]
+        payload = parsed(payload, self._limits)
+        contents = contents_of(profile, payload, handling, limits or self._limits)
+        matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
+        former_id = name if policy.finds_retries and handling == "read" else None
         documents: list[Document] = []
-        for content in contents:
-            facts = profile.facts(content, brief=True)
-            stated = facts.document_id
-            own = stated or f"{name[: LONGEST_NAME // 5]}#{fingerprint(content)}"
+        for position, each in enumerate(contents):
+            own, is_stated = _id(each, position, name, bool(given), policy)
+            time = each.facts.timestamp if policy.uses_stated_time else message.timestamp
             documents.append(
-                Incoming(own, content, stream, facts.timestamp, facts, bool(stated), matches, was_wrapped=True)
+                Incoming(own, each.payload, stream, time, each.facts, is_stated, matches, each.was_wrapped, former_id)
             )
         return documents
 
+    def documents(self, message: Message, stream: str | None, policy: Policy) -> list[Document]:
+        """As `read`, but an unreadable payload stays whole, so that publishing makes a dead letter of it."""
+        try:
+            return self.read(message, stream, policy)
+        except DocumentError:
+            return [whole(message, message.stream or stream, policy)]
+
     def may_be_envelope(self, stream: str, payload: bytes | str) -> bool:
-        """Whether the first element has the name of one of the stream's envelopes; nothing is parsed."""
-        roots = [each.root for each in self._envelopes(stream)]
-        return bool(roots) and root_name(payload) in roots
+        """Whether the first element has the name of an envelope that the stream may unwrap. Does not block."""
+        profile = self.profile(stream)
+        return profile is not None and self._handling(profile, payload, stream, FILES, has_id=False) != "read"
 
-    def keeps_upload(self, stream: str, envelope: bytes | str, has_id: bool) -> bool:
-        """Whether an envelope from a request stays whole. An id from the publisher names exactly the bytes sent."""
-        root = root_name(envelope)
-        return self._settings.stream(stream).unwrap is None and any(
-            each.root == root and not each.is_header and (has_id or each.keep_uploads)
-            for each in self._envelopes(stream)
-        )
+    def read_embedded(self, entry: bytes | str, name: str, stream: str) -> list[Document]:
+        """The documents that a feed entry carries inline. Raises `DocumentError`."""
+        return list(filter(was_wrapped, self.read(Message(entry, name), stream, FILES)))
 
-    def again(self, document: Document) -> Document:
-        """The document of a dead letter, whose id may be lengthened if it is the one that it states."""
-        facts = facts_of(document, self._population.profile(document.stream))
-        if facts is None or facts.document_id != document.document_id:
-            return document
-        return Incoming(document.document_id, document.payload, document.stream, None, facts, has_stated_id=True)
+    def read_entry(self, entry: Entry, profile: Profile, name: str, stream: str) -> Document:
+        """A feed entry as a document, for the policy `ENTRIES`. `profile` is the feed's, and `name` the source's."""
+        facts = profile.facts(payload := parsed(entry.payload, self._limits))
+        fields = (f"{shortened(facts.document_id or name)}#{entry.fingerprint[:8]}", payload, stream, facts.timestamp)
+        return Incoming(*fields, facts) if profile is self.profile(stream) else Document(*fields)
 
-    def deferred_warnings(self, subscription: Subscription, streams: Iterable[str]) -> list[str]:
-        """Warnings for a join or delayed subscription that reads an envelope: these see only stored documents."""
-        return [
-            f"the subscription {subscription.subscription_id!r} reads the envelope {envelope.root}, which the stream "
-            f"{stream!r} may remove before joins, look-ups and delayed subscriptions are matched; "
-            "query the document inside, or set `unwrap: false` for the stream"
-            for stream in ([subscription.stream] if subscription.stream else streams)
-            for envelope in self._envelopes(stream)
-            if envelope.is_read_by(subscription)
-        ]
+    def not_published_whole(
+        self, stream: str | None, name: str, payload: bytes | str, documents: list[Document]
+    ) -> list[Document]:
+        """The documents of a payload, without those in a stored envelope from the same link or file name."""
+        if not any(map(was_wrapped, documents)):
+            return documents
+        references = References(self._publishing.population.streams, Lookup(self._store))
+        return not_published_whole(references, stream, shortened(name), payload, documents)
 
-    def stream_warning(self, stream: str | None, has_area: bool, is_checked: bool) -> str | None:
-        """A warning for a subscription whose stream looks mistyped, unless that `is_checked`, or whose area is idle."""
-        configured = list(self._settings.streams)
-        is_unknown = configured and not is_checked and stream not in (*configured, NOTICES)
-        if stream and is_unknown and not self._queries.documents(stream=stream, limit=1):
-            meant = get_close_matches(stream.lower(), configured, 1)
-            advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
-            also = ", and the area is ignored there" if has_area else ""
-            return f"the stream {stream!r} is not configured and has no documents{also}; {advice}"
-        profiles = map(self._population.profile, [stream] if stream else configured)
-        if has_area and not any(each and (each.document.area or each.document.geocode) for each in profiles):
-            cause = f"the stream {stream!r} has no" if stream else "no stream has a"
-            return f"the area is ignored: {cause} profile with areas, such as cap"
-        return None
+    def last_number(self) -> int:
+        """The number of the newest document, for `Message.since`; 0 if there is none."""
+        newest = self._queries.documents(limit=1)
+        return newest[0].number if newest else 0
 
-    def count(self, published: Iterable[Published]) -> None:
-        """Count new unrecognised documents, and those with undecided subscriptions; log the 1st, 2nd, 4th and so on."""
-        for each in published:
-            if undecided := [letter for letter in each.undecided if letter.subscription_id is not None]:
-                first = undecided[0]
-                remark = (
-                    f"undecided subscriptions: {len(undecided):,}, such as {first.subscription_id!r}: {first.message}"
-                )
-                document = Document(each.document_id, None, each.stream)
-                self._population.streams.warn(document, "undecided", remark, "see the dead letters")
-            if each.warning is not None and not each.is_duplicate:
-                total = self.unrecognised.get(each.stream, (0,))[0] + 1
-                self.unrecognised = {**self.unrecognised, each.stream: Unrecognised(total, each)}
-                if total.bit_count() == 1:
-                    _logger.warning("%r in %r: %s (%d so far)", each.document_id, each.stream, each.warning, total)
+    async def publish(
+        self,
+        messages: Sequence[Message | Document],
+        stream: str | None,
+        policy: Policy = MESSAGES,
+        *,
+        before: Callable[[Sequence[Document]], None] | None = None,
+    ) -> Receipt:
+        """Publish what a source brings, except what the store has. On return, all documents and letters are committed.
 
-    def _envelopes(self, stream: str) -> Sequence[Envelope]:
-        profile = self._population.profile(stream)
-        return profile.envelopes if profile is not None and self._settings.stream(stream).unwrap is not False else ()
+        A `Document` is the result of an earlier `read`. `before` may block, and gets the new documents just before they
+        are stored. Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the
+        service may publish to `stream`. After an error, the same messages can be published again.
+        """
+        if not messages:
+            return Receipt(0, 0, 0)
+        self._publishing.tenants.require_open(stream)
+        documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy)
+        count = 0
+        for start in range(0, len(documents), _AT_A_TIME):
+            some = documents[start : start + _AT_A_TIME]
+            if new := await asyncio.to_thread(new_documents, some, policy, self.profile, Lookup(self._store)):
+                if before is not None:
+                    await asyncio.to_thread(before, new)
+                await self._publishing.accept(new)
+                count += len(new)
+        if refused:
+            await asyncio.to_thread(sources.quarantine_all, self._store, refused)
+        return Receipt(count, len(documents) - count, len(refused))
 
-    def _envelope_matches(self, stream: str, envelope: bytes | str, contents: Sequence[bytes]) -> dict[str, str | None]:
-        """The subscriptions that are written against an envelope and match it, with their results."""
-        broker, envelopes = self._population.broker, self._envelopes(stream)
-        matches = self._match([Document(str(at), each, stream) for at, each in enumerate((envelope, *contents))])
-        outer, inner, results = matches.ids.pop("0"), matches.ids.values(), matches.results["0"]
-        only_outer = set(outer).difference(*inner)
-        found = {}
-        for name in sorted(only_outer | results.keys()):
-            with suppress(UnknownSubscriptionError):
-                subscription = broker[name]
-                may_read = subscription.ignore_namespaces or _WITHOUT_NAMESPACE.search(subscription.query)
-                if (may_read and name in only_outer) or any(each.is_read_by(subscription) for each in envelopes):
-                    found[name] = results.get(name)
-        return found
+    def _read_all(
+        self, messages: Sequence[Message | Document], stream: str | None, policy: Policy
+    ) -> tuple[list[tuple[Document, int]], list[_Refused]]:
+        """The documents, each with its `since` and after those that it refers to; and the refused messages."""
+        found: list[tuple[Document, int]] = []
+        refused: list[_Refused] = []
+        for message in messages:
+            if isinstance(message, Document):
+                found.append((message, 0))
+            elif letter := self._fault(message):
+                refused.append(_refused(message, stream, letter))
+            else:
+                documents = self.documents(message, stream, policy)
+                if policy.skips_stored_contents and message.payload:
+                    own_stream = message.stream or stream
+                    documents = self.not_published_whole(own_stream, _name(message), message.payload, documents)
+                # An envelope changes while most of its contents stay, and these are not news.
+                found += [(each, 0 if was_wrapped(each) else message.since) for each in documents]
+        return [found[at] for at in causal_order([each for each, _ in found])], refused
 
-    def _check_deferred(self, stream: str) -> None:
-        """At a stream's first envelope, log the stored subscriptions that will not see it."""
-        if stream in self._checked:
-            return
-        self._checked.add(stream)
-        words = [word for each in self._envelopes(stream) for word in (each.root, each.namespace.rstrip("*")) if word]
-        for name in Lookup(self._queries.store).deferred_subscriptions(stream, words, _CHECKED):
-            known = self._queries.subscription(name)
-            for warning in self.deferred_warnings(known.subscription, self._settings.streams) if known else ():
-                _logger.warning("%s", warning)
+    def _fault(self, message: Message) -> DeadLetter | None:
+        try:
+            self._publishing.tenants.require_open(message.stream)
+        except InvalidFieldError as error:
+            return DeadLetter("invalid_field", error.message)
+        return refusal(Document(message.document_id or "", None, message.stream, message.timestamp)) or message.fault
+
+    def _handling(self, profile: Profile, payload: bytes | str, stream: str, policy: Policy, has_id: bool) -> Handling:
+        if policy.unwraps == "none":
+            return "read"
+        unwrap = self._settings.stream(stream).unwrap
+        if unwrap is None and policy.unwraps == "all":
+            unwrap = True
+        return handling_of(profile, payload, unwrap=unwrap, has_id=has_id)
+
+    def _keeps(self, stream: str, name: str, envelope: bytes | str) -> bool:
+        """Whether an envelope must stay whole: it is stored so already, or it is to be refused once for its id."""
+        if not is_storable(name):
+            return True
+        number = self._queries.document_number(stream, name)
+        return number is not None and payload_of(self._store, number) == as_bytes(envelope)
+
+
+def _name(message: Message) -> str:
+    return message.document_id or message.name or content_id(message.payload or b"")
+
+
+def whole(message: Message, stream: str | None, policy: Policy) -> Document:
+    """A message as one document that no profile has named. Publishing makes a dead letter of it if it is malformed."""
+    name = shortened(_name(message)) if policy.shortens_ids and not message.document_id else _name(message)
+    return Document(name, message.payload, stream, None if policy.uses_stated_time else message.timestamp)
+
+
+def _id(content: Content, position: int, name: str, is_given: bool, policy: Policy) -> tuple[str, bool]:
+    """The id of a payload's document, and whether it counts as stated. `name` is that of the payload."""
+    stated = content.facts.document_id
+    own = stated or (f"{name[: LONGEST_NAME // 5]}#{fingerprint(content.payload)}" if content.was_wrapped else name)
+    if policy.shortens_ids:
+        own = shortened(own)
+    if not is_given:
+        return own, stated is not None
+    given = f"{name}#{position}" if position else name
+    return given, policy.lengthens_given_ids and stated is not None and given == own
+
+
+def _refused(message: Message, stream: str | None, letter: DeadLetter) -> _Refused:
+    """A dead letter with its document. If a field is invalid, the source's own name and stream take its place."""
+    if letter.kind == "invalid_field":
+        message = Message(message.payload, message.name, place=message.place)
+    document = Document(_name(message), message.payload, message.stream or stream, message.timestamp)
+    text = f"{message.place}: {letter.message}" if message.place else letter.message
+    return document, replace(letter, message=text, document_id=document.document_id)

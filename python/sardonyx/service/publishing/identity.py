@@ -10,12 +10,25 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
+from sardonyx.inputs.parsed import parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
+from sardonyx.settings import Limits
 from sardonyx.store.documents import LONGEST_NAME, as_bytes
 from sardonyx.store.lookup import Lookup
 
-__all__ = ["Incoming", "ProfileOf", "causal_order", "disambiguate", "facts_of", "fingerprint", "incoming"]
+__all__ = [
+    "Incoming",
+    "ProfileOf",
+    "causal_order",
+    "content_id",
+    "disambiguate",
+    "facts_of",
+    "fingerprint",
+    "incoming",
+    "shortened",
+    "was_wrapped",
+]
 
 ProfileOf = Callable[[str | None], Profile | None]
 """Gives the profile of a stream."""
@@ -37,23 +50,29 @@ class Incoming(Document):
     """The id that it has if it was stored before its profile could read the stated one."""
 
 
+def was_wrapped(document: Document) -> bool:
+    """Whether a document was taken out of an envelope."""
+    return isinstance(document, Incoming) and document.was_wrapped
+
+
 def facts_of(document: Document, profile: Profile | None) -> Facts | None:
     """What a document states; None without a profile, or if it cannot be read."""
-    if isinstance(document, Incoming):
-        return document.facts
+    return document.facts if isinstance(document, Incoming) else _read_facts(document.payload, profile)
+
+
+def _read_facts(payload: bytes | str | None, profile: Profile | None) -> Facts | None:
     with suppress(DocumentError):
-        return None if profile is None or document.payload is None else profile.facts(document.payload, brief=True)
+        return None if profile is None or payload is None else profile.facts(payload, brief=True)
     return None
 
 
-def incoming(document: Document, profile: Profile | None) -> Document:
-    """A document with its facts, so that they are read once; unchanged without a profile."""
+def incoming(document: Document, profile: Profile | None, limits: Limits | None = None) -> Document:
+    """A document with its facts and its tree for a broker with these limits; unchanged without a profile."""
     if profile is None or isinstance(document, Incoming):
         return document
-    facts = facts_of(document, profile)
-    return Incoming(
-        document.document_id, document.payload, document.stream, document.timestamp, facts, arrival=document.arrival
-    )
+    payload = document.payload and parsed(document.payload, limits)
+    fields = (document.document_id, payload, document.stream, document.timestamp)
+    return Incoming(*fields, _read_facts(payload, profile), arrival=document.arrival)
 
 
 def fingerprint(payload: bytes | str) -> str:
@@ -63,6 +82,17 @@ def fingerprint(payload: bytes | str) -> str:
     '4475262bfc728fa0'
     """
     return hashlib.blake2b(payload.encode() if isinstance(payload, str) else payload, digest_size=8).hexdigest()
+
+
+def content_id(payload: bytes | str) -> str:
+    """The id of a document that has no other."""
+    data = payload.encode("utf-8", "surrogatepass") if isinstance(payload, str) else payload
+    return hashlib.blake2b(data, digest_size=16).hexdigest()
+
+
+def shortened(name: str) -> str:
+    """An id, or its fingerprint if the store would have no room for a suffix."""
+    return fingerprint(name) if len(name.encode("utf-8", "replace")) > LONGEST_NAME - 20 else name
 
 
 def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, lookup: Lookup) -> list[Document]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.quotas import Quotas, within
@@ -17,7 +18,7 @@ from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.settings import BrokerSettings
 from sardonyx.store import Store
 from sardonyx.store.matching import Select
-from sardonyx.store.scope import EVERYTHING, Scope, Tenant, tenant_of
+from sardonyx.store.scope import EVERYTHING, NOTICES, Scope, Tenant, tenant_of
 from sardonyx.store.tenants import Holdings
 
 __all__ = ["Owner", "Tenants"]
@@ -99,6 +100,11 @@ class Tenants:
     def owner_of(self, stored_id: str | None) -> Owner:
         """Whom a stored subscription, endpoint or stream belongs to."""
         return self.get(tenant_of(stored_id)) or self.operator
+
+    def require_open(self, stream: str | None) -> None:
+        """Raise `InvalidFieldError` for a stream of notices, be it the operator's or a tenant's."""
+        if stream == NOTICES or self.owner_of(stream).tenant_id is not None:
+            raise InvalidFieldError(f"only the service publishes to the stream {stream!r}; choose another name")
 
     def budget(self, stored_id: str, document_bytes: int) -> BrokerSettings:
         """`Owner.budget` of a subscription's owner."""

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import replace
 
-from sardonyx.errors import DocumentError, InvalidFieldError
+from sardonyx.errors import InvalidFieldError
 from sardonyx.kafka.records import UNREADABLE, UNREADABLE_REASON, Received
 from sardonyx.model import DeadLetter, Document
 from sardonyx.routing.records import arrivals
-from sardonyx.service.intake.deduplication import documents_of
-from sardonyx.service.publishing.identity import Incoming
+from sardonyx.service.contracts.messages import MESSAGES, Message
 from sardonyx.service.service import Service
 from sardonyx.store.documents import refusal
 
@@ -42,7 +40,11 @@ def read_records(
             own = Document(place, document.payload, stream) if letter.kind == "invalid_field" else document
             refused.append((own, DeadLetter(letter.kind, f"{where}: {letter.message}", own.document_id)))
         else:
-            documents += _contents(service, document, has_id=document.document_id != place)
+            documents += service.intake.documents(
+                Message(document.payload, place, None if given.document_id == place else given.document_id, moment),
+                name,
+                MESSAGES,
+            )
     return documents, refused
 
 
@@ -56,22 +58,3 @@ def _refusal(service: Service, document: Document, bad_times: list[str]) -> Dead
     if not document.payload:
         return DeadLetter("missing_payload", "the record has no value")
     return DeadLetter("timestamp", bad_times[0]) if bad_times else None
-
-
-def _contents(service: Service, document: Document, has_id: bool) -> list[Document]:
-    """As over HTTP: the profile names a document without an id, and decides whether an envelope stays whole."""
-    name, payload, stream = document.document_id, document.payload or b"", document.stream
-    if stream is None or len(payload) > service.settings.broker.limits.document_bytes:
-        return [document]
-    if service.intake.may_be_envelope(stream, payload) and service.intake.keeps_upload(stream, payload, has_id):
-        return [document]
-    try:
-        found = [replace(each, timestamp=document.timestamp) for each in documents_of(service, stream, payload, name)]
-    except DocumentError:  # publishing makes the dead letter
-        return [document]
-    for position, each in enumerate(found):
-        own = f"{name}#{position}" if position else name
-        if has_id and each.document_id != own:
-            named = replace(each, document_id=own)
-            found[position] = replace(named, has_stated_id=False) if isinstance(named, Incoming) else named
-    return found

@@ -13,9 +13,10 @@ from pyspark.sql.types import BinaryType, StringType, StructType
 from sardonyx import _core
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
-from sardonyx.inputs.envelopes import Envelope, root_name, unwrap
+from sardonyx.inputs.envelopes import Envelope, unwrap
 from sardonyx.inputs.parsed import trees_of, with_tree
 from sardonyx.profiles import Profile
+from sardonyx.profiles.naming import stated_id
 from sardonyx.settings import Limits
 from sardonyx.spark.column.answers import answers
 from sardonyx.spark.schemas import arrow_type
@@ -70,19 +71,9 @@ class WantedTask:
                 payload = with_tree(payload, trees.get(payload))
                 if row in wanted or self._holds_wanted(index, payload, part.column("stream")[row].as_py()):
                     sent[row] = as_bytes(payload)
-                    stated[row] = self._stated_id(profile, payload) if profile and payload else None
+                    stated[row] = stated_id(profile, payload, self.limits) if profile and payload else None
             arrays = [pa.array(sent, pa.binary()), pa.array(stated, pa.string()), pa.array(reasons, pa.string())]
             yield pa.StructArray.from_arrays(arrays, fields=list(arrow_type(self.kind)))
-
-    def _stated_id(self, profile: Profile, payload: bytes | str) -> str | None:
-        root = root_name(payload)
-        if any(each.keep_uploads and each.root == root for each in profile.envelopes):
-            return None  # the service stores it whole, under the record's id
-        try:
-            contents = profile.unwrap(payload, self.limits) or [payload]
-            return next(filter(None, (profile.facts(each, brief=True).document_id for each in contents)), None)
-        except DocumentError:
-            return None
 
     def _holds_wanted(self, index: _core.Index, envelope: bytes | str, stream: str | None) -> bool:
         try:

@@ -1,0 +1,70 @@
+"""Warnings for a subscription that does not fit the settings of its stream."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Sequence
+from difflib import get_close_matches
+
+from sardonyx.inputs.envelopes import Envelope
+from sardonyx.model import Subscription
+from sardonyx.service.publishing.references import Streams
+from sardonyx.store.lookup import Lookup
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.scope import NOTICES
+
+__all__ = ["area_warning", "deferred_warnings", "log_deferred", "removed_envelopes", "stream_warning"]
+
+_logger = logging.getLogger("sardonyx")
+_MOST_LOGGED = 1000
+
+
+def stream_warning(streams: Streams, queries: Queries, stream: str | None, has_area: bool) -> str | None:
+    """A warning if a stream looks mistyped."""
+    configured = list(streams.settings.streams)
+    if not stream or not configured or stream in (*configured, NOTICES) or queries.documents(stream=stream, limit=1):
+        return None
+    meant = get_close_matches(stream.lower(), configured, 1)
+    advice = f"did you mean {meant[0]!r}?" if meant else "check its name, unless it is new or a join feeds it"
+    also = ", and the area is ignored there" if has_area else ""
+    return f"the stream {stream!r} is not configured and has no documents{also}; {advice}"
+
+
+def area_warning(streams: Streams, stream: str | None) -> str | None:
+    """A warning for a subscription with an area, if the documents of its stream cannot have areas."""
+    profiles = map(streams.profile, [stream] if stream else streams.settings.streams)
+    if any(each and (each.document.area or each.document.geocode) for each in profiles):
+        return None
+    cause = f"the stream {stream!r} has no" if stream else "no stream has a"
+    return f"the area is ignored: {cause} profile with areas, such as cap"
+
+
+def deferred_warnings(streams: Streams, subscription: Subscription, visible: Iterable[str]) -> list[str]:
+    """Warnings for a join or delayed subscription that reads an envelope: these see only stored documents.
+
+    `visible` are the streams that it reads if it names none.
+    """
+    return [
+        f"the subscription {subscription.subscription_id!r} reads the envelope {envelope.root}, which the stream "
+        f"{stream!r} may remove before joins, look-ups and delayed subscriptions are matched; "
+        "query the document inside, or set `unwrap: false` for the stream"
+        for stream in ([subscription.stream] if subscription.stream else visible)
+        for envelope in removed_envelopes(streams, stream)
+        if envelope.is_read_by(subscription)
+    ]
+
+
+def log_deferred(streams: Streams, queries: Queries, stream: str) -> None:
+    """Log the `deferred_warnings` of a stream's stored subscriptions."""
+    envelopes = removed_envelopes(streams, stream)
+    words = [word for each in envelopes for word in (each.root, each.namespace.rstrip("*")) if word]
+    for name in Lookup(queries.store).deferred_subscriptions(stream, words, _MOST_LOGGED):
+        known = queries.subscription(name)
+        for warning in deferred_warnings(streams, known.subscription, streams.settings.streams) if known else ():
+            _logger.warning("%s", warning)
+
+
+def removed_envelopes(streams: Streams, stream: str) -> Sequence[Envelope]:
+    """The envelopes that a stream may remove."""
+    profile = streams.profile(stream)
+    return profile.envelopes if profile is not None and streams.settings.stream(stream).unwrap is not False else ()
