@@ -126,7 +126,8 @@ def pipeline_settings() -> Iterator[str]:
 
 SERVICE_SETTINGS = """\
 The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of `sardonyx.service.ServiceSettings`.
-[The service](../guides/service.md#settings) has an example. `broker` takes the [settings of matching](settings.md).
+[Deploy the service](../guides/service-deployment.md) has an example.
+`broker` takes the [settings of matching](settings.md).
 """
 
 
@@ -149,9 +150,9 @@ def service_settings_page() -> str:
 
 
 HTTP_API = """\
-Send an [API key](../guides/service.md#api-keys) with the route's scope as `Authorization: Bearer KEY`. Every `GET`
+Send an [API key](../guides/service-keys.md) with the route's scope as `Authorization: Bearer KEY`. Every `GET`
 route also takes `HEAD`, and request bodies may have the `Content-Encoding` `gzip` or `deflate`. Errors are
-[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](../guides/service.md#limits). `GET /v1/openapi.json`
+[ProblemDetails](#problemdetails) (RFC 9457); see also the [limits](service-limits.md). `GET /v1/openapi.json`
 returns this reference as OpenAPI.
 """
 

@@ -18,7 +18,7 @@ ELSEWHERE = {
     "routing-api.md": "the same",
     "relational.md": "tests/sql/test_page.py",
     "routing.md": "needs Kafka",
-    "service.md": "tests/service/test_page.py",
+    "service-webhooks.md": "tests/service/test_page.py",
     "public-alerts.md": "tests/docs/test_service_pages.py",
 }
 

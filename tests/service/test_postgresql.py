@@ -249,7 +249,8 @@ def test_the_pooled_claim_outlives_transaction_timeout(database: str, tmp_path: 
 
 
 def test_the_guides_statement_makes_numbers_jump_after_a_restore(opened: Open, database: str, repository: Path) -> None:
-    (statement,) = re.findall(r"`(SELECT setval.*?)`", (repository / "docs" / "guides" / "service.md").read_text())
+    page = (repository / "docs" / "guides" / "service-backup.md").read_text()
+    (statement,) = re.findall(r"`(SELECT setval.*?)`", page)
 
     async def publish(name: str, after: int) -> int:
         async with opened(store=database, schema="sardonyx") as service:
