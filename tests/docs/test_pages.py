@@ -17,7 +17,10 @@ ELSEWHERE = {
     "relational-api.md": "the same",
     "routing-api.md": "the same",
     "relational.md": "tests/sql/test_page.py",
-    "routing.md": "needs Kafka",
+    "routing-publishing.md": "tests/routing/test_kafka_sites.py",
+    "routing-in-process.md": "tests/routing/test_page.py",
+    "routing-projection.md": "the same",
+    "routing-aggregation.md": "the same",
     "service-webhooks.md": "tests/service/test_page.py",
     "public-alerts.md": "tests/docs/test_service_pages.py",
 }

@@ -1,4 +1,4 @@
-"""What docs/guides/routing.md says of files, commands and metrics is so."""
+"""What the pages docs/guides/routing*.md say of files, commands and metrics is so."""
 
 import re
 from pathlib import Path
@@ -9,19 +9,22 @@ from click.testing import CliRunner
 from sardonyx.cli import main
 from sardonyx.routing.kafka import SiteSettings
 
-PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "routing.md").read_text()
+GUIDES = Path(__file__).parents[2] / "docs" / "guides"
+FIRST_PAGE = (GUIDES / "routing.md").read_text()
+OPERATIONS = (GUIDES / "routing-operations.md").read_text()
+ALL_PAGES = "".join(page.read_text() for page in GUIDES.glob("routing*.md"))
 
 
 def test_the_file_of_a_site(monkeypatch) -> None:
     monkeypatch.setenv("PARIS_PASSWORD", "secret")
-    settings = SiteSettings(**yaml.safe_load(PAGE.split("```yaml\n")[1].split("```")[0]))
+    settings = SiteSettings(**yaml.safe_load(FIRST_PAGE.split("```yaml\n")[1].split("```")[0]))
     assert settings.cluster("paris")["sasl.password"] == "secret"
-    assert settings.group in PAGE
-    assert settings.link_group() in PAGE
+    assert settings.group in OPERATIONS
+    assert settings.link_group() in OPERATIONS
 
 
 def test_commands_and_their_options_exist() -> None:
-    lines = re.findall(r"(?:^ {4}|`)sardonyx route ([^`#\n]+)", PAGE, re.MULTILINE)
+    lines = re.findall(r"(?:^ {4,}|`)sardonyx route ([^`#\n]+)", ALL_PAGES, re.MULTILINE)
     assert len(lines) >= 10
     for line in lines:
         name = line.split()[0]
@@ -29,6 +32,15 @@ def test_commands_and_their_options_exist() -> None:
         assert f"route {name}" in text, line
         for option in re.findall(r"(?<=\s)--?[a-z][\w-]*", line):
             assert re.search(rf"(?<![\w-]){re.escape(option)}(?![\w-])", text), (line, option)
+
+
+def test_the_table_of_topics_has_every_topic(monkeypatch) -> None:
+    monkeypatch.setenv("PARIS_PASSWORD", "secret")
+    settings = SiteSettings(**yaml.safe_load(FIRST_PAGE.split("```yaml\n")[1].split("```")[0]), shards=2)
+    kinds = {re.sub(r"^link\..+", "link.SITE", re.sub(r"\d+$", "N", kind)) for kind in settings.topic_kinds()}
+    table = (GUIDES / "routing-kafka.md").read_text().split("\n## ")[1]
+    first_cells = "".join(re.findall(r"^\|[^|]+", table, re.MULTILINE))
+    assert set(re.findall("`(.+?)`", first_cells)) == kinds
 
 
 def test_the_demo() -> None:
@@ -40,5 +52,7 @@ def test_the_demo() -> None:
 
 def test_metrics_have_the_names_of_the_page() -> None:
     code = (Path(__file__).parents[2] / "python/sardonyx/routing/kafka/metrics.py").read_text()
-    for name in re.findall(r"`(sardonyx_\w+)`", PAGE):
+    names = re.findall(r"`(sardonyx_\w+)`", ALL_PAGES)
+    assert names
+    for name in names:
         assert f'"{name.removesuffix("_total")}"' in code

@@ -69,12 +69,12 @@ def test_examples(page: Path) -> None:
     assert run(text, names) > 0
 
 
-def test_routing(monkeypatch: pytest.MonkeyPatch) -> None:
-    page = frozen("f61aa92", "routing.md")
+@pytest.mark.parametrize(("release", "examples"), [("f61aa92", 6), ("9a070ee", 5)])
+def test_routing(release: str, examples: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    page = frozen(release, "routing.md")
     monkeypatch.setenv("PARIS_PASSWORD", "secret")
     assert SiteSettings(**yaml.safe_load(blocks(page, "yaml")[0])).cluster("paris")["sasl.password"] == "secret"
-    if has_changed(page):
-        assert run("".join(f"```pycon\n{block}```\n" for block in blocks(page, "pycon"))) == 6
+    assert run("".join(f"```pycon\n{block}```\n" for block in blocks(page, "pycon"))) == examples
 
 
 @pytest.mark.parametrize("name", ["service.md", "sources.md", "public-alerts.md"])

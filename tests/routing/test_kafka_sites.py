@@ -24,7 +24,7 @@ from sardonyx.routing.kafka.metrics import serve
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
-from tests.releases.pages import blocks, label, versions
+from tests.releases.pages import FIXTURES, blocks, label, today
 from tests.routing.kafka_sites import Sites, until
 from tests.support.servers import kafka
 
@@ -198,12 +198,13 @@ def test_operations(sites: Sites, workers: dict[str, Worker]) -> None:
     assert "missing" not in command("topics", sites.files["a"])
 
 
-PROGRAMS = {blocks(page, "python")[0]: label(page) for page in reversed(versions("routing.md"))}
+PAGES = [*sorted(FIXTURES.glob("*/pages/routing.md")), today("routing-publishing.md")]
+PROGRAMS = {blocks(page, "python")[0]: label(page) for page in PAGES}
 
 
 @pytest.mark.parametrize("program", PROGRAMS, ids=PROGRAMS.get)
 def test_the_example_of_the_page(program: str, sites: Sites, workers: dict[str, Worker], capsys) -> None:
-    """Publishing and reading with a client of Kafka, as docs/guides/routing.md shows it."""
+    """Publishing and reading with a client of Kafka, as docs/guides/routing-publishing.md shows it."""
     for topic in ("documents", "notifications", "matched"):
         assert program.count(f'"{topic}"') == 1
         program = program.replace(f'"{topic}"', repr(sites.settings["a"].topic(topic)))

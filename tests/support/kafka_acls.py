@@ -1,4 +1,4 @@
-"""The ACLs of a site, read from the table in docs/guides/routing.md, so that tests run with exactly what it grants."""
+"""The ACLs of a site, read from docs/guides/routing-kafka.md, so that tests run with exactly what its table grants."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from confluent_kafka.admin import AclBinding
 
 from sardonyx.routing.kafka import SiteSettings
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "routing.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "routing-kafka.md"
 USUAL = ("routing", "checking settings", "--create", "route status")
 """Words of the table's last column."""
 
