@@ -118,8 +118,8 @@ def test_a_topic_that_cannot_be_checked_is_written_with_a_warning(
         ({"kafka": "other", "topic": "t"}, "channels.bus: the setting kafka has no cluster 'other'"),
         ({"kafka": "main", "topic": "{recipient}"}, "needs a topic"),
         ({"kafka": "main"}, "needs a topic"),
-        ({"topic": "t"}, "a Kafka channel has kafka"),
-        ({"kafka": "main", "topic": "t", "url": "ntfy://s3cret@host/a"}, "a Kafka channel has kafka"),
+        ({"topic": "t"}, "channels.bus: none of its keys .* names a connector; .* kafka"),
+        ({"kafka": "main", "topic": "t", "url": "ntfy://s3cret@host/a"}, "only tenants and topic go with kafka"),
     ],
 )
 def test_wrong_channels_are_refused(tmp_path: Path, channel: dict[str, str], said: str) -> None:

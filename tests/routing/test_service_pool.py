@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Sequence
+from types import SimpleNamespace
 
 import pytest
 
 from sardonyx.kafka.records import Record
-from sardonyx.service.connectors.apprise.settings import ChannelSettings
+from sardonyx.service import ServiceSettings
+from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.kafka import pool
-from sardonyx.service.connectors.kafka.channel import TopicChannel
-from sardonyx.service.connectors.kafka.cluster import Cluster
-from sardonyx.service.connectors.kafka.transport import TopicWriters
 from sardonyx.service.connectors.kafka.writer import Writer
+from sardonyx.service.contracts.transports import Endpoint, OutgoingMessage
+from sardonyx.service.delivery.attempts import Attempt
+from sardonyx.service.delivery.channels import Channels
 
 
 def test_a_stalled_topic_holds_one_writer_and_keeps_its_order(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -29,23 +31,27 @@ def test_a_stalled_topic_holds_one_writer_and_keeps_its_order(monkeypatch: pytes
 
     monkeypatch.setattr(Writer, "write", write)
     monkeypatch.setattr(pool, "_WRITERS", 2)
-    channel = TopicChannel("bus", ChannelSettings(kafka="main", topic="{tenant}"))
+    bus = {"kafka": "main", "topic": "{tenant}"}
+    settings = ServiceSettings(kafka={"main": {"bootstrap.servers": ""}}, channels={"bus": bus})
     others = [f"t{number}" for number in range(5)]
 
     async def deliver() -> None:
-        writers = TopicWriters({"main": Cluster("main", {"bootstrap.servers": ""})}, "id")
+        channels = Channels(settings, Clock())
+        channels.context.identity = "id"
 
-        def send(tenant: str, value: bytes) -> asyncio.Task[tuple[int | None, str]]:
-            return asyncio.create_task(writers.write(channel, f"@{tenant}:out", "notification", [value]))
+        def send(tenant: str, value: bytes) -> asyncio.Task[Attempt]:
+            entries = [SimpleNamespace(number=1, json=value)]
+            message = OutgoingMessage("notifications", Endpoint(f"@{tenant}:out"), Clock().now(), entries)
+            return asyncio.create_task(channels.find("bus", tenant).send(message))
 
         first = send("stalled", b"first")
         assert await asyncio.to_thread(begun.wait, 60)
         first.cancel()  # as by its timeout
         waiting = [send("stalled", b"second"), send("stalled", b"third")]
-        assert {status for status, _ in await asyncio.gather(*(send(each, b"") for each in others))} == {200}
+        assert {sent.status for sent in await asyncio.gather(*(send(each, b"") for each in others))} == {200}
         healed.set()
         await asyncio.gather(*waiting)
-        await writers.close()
+        await channels.close()
 
     asyncio.run(deliver())
     assert written == [(each, b"") for each in others] + [("stalled", each) for each in (b"first", b"second", b"third")]

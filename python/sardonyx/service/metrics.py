@@ -11,7 +11,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from sardonyx.broker import Broker
-from sardonyx.service.connectors.webhook.transport import Answer
+from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
@@ -75,7 +75,7 @@ class Metrics:
                 self._notifications.inc(sum(len(each.subscriptions) for each in group))
                 self._unrecognised(stream).inc(sum(each.warning is not None for each in group))
 
-    def answered(self, answer: Answer) -> None:
+    def answered(self, answer: Attempt) -> None:
         """Count a request to an endpoint."""
         outcome = (
             "arrived" if answer.is_taken else "no answer" if answer.status is None else f"{answer.status // 100}xx"

@@ -11,7 +11,7 @@ import ipaddress
 import os
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any
@@ -24,10 +24,23 @@ from sardonyx import __version__
 from sardonyx.errors import SettingsError
 from sardonyx.service.resolver import Resolver
 
-__all__ = ["Networks", "check_proxied", "check_url", "client", "connector", "is_allowed", "reason", "session"]
+__all__ = [
+    "REFUSES_CONTENT",
+    "Networks",
+    "check_proxied",
+    "check_url",
+    "client",
+    "connector",
+    "is_allowed",
+    "reason",
+    "redact",
+    "session",
+]
 
 Networks = Sequence[IPv4Network | IPv6Network]
 
+REFUSES_CONTENT = {400, 413, 415, 422}
+"""The statuses which say that something is wrong with this message, and not with its receiver."""
 _NAT64 = IPv6Network("64:ff9b::/96")
 _HIDING = (IPv6Network("::/96"), IPv6Network("64:ff9b:1::/48"))
 """Addresses that may stand for internal ones of IPv4, and that Python takes for public ones."""
@@ -170,3 +183,14 @@ def _how_to_allow(address: str) -> str:
     found = _meant(ipaddress.ip_address(address.partition("%")[0]))
     network = "127.0.0.0/8" if found.version == 4 and found.is_loopback else str(ipaddress.ip_network(found))
     return f'to allow it, add this line to the file of `sardonyx serve --config`: allowed_networks: ["{network}"]'
+
+
+def redact(text: str, secrets: Iterable[str]) -> str:
+    """A text without some secrets.
+
+    >>> redact("bad token s3cret", ["s3cret"])
+    'bad token ***'
+    """
+    for secret in sorted(filter(None, secrets), key=len, reverse=True):
+        text = text.replace(secret, "***")
+    return text

@@ -47,7 +47,7 @@ class Service(Account, OldService):
         self, settings: ServiceSettings | None = None, clock: Clock | None = None, *, lock: ServiceLock | None = None
     ) -> None:
         """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
-        stages = Stages(settings or ServiceSettings(), clock or Clock(), lock, self.account_of)
+        stages = Stages(settings or ServiceSettings(), clock or Clock(), lock)
         super().__init__(stages, stages.tenants.operator)
         self.tenants, self.keys, self.intake = stages.tenants, stages.keys, stages.intake
         self.log, self.delivery, self.metrics = stages.log, stages.delivery, stages.metrics

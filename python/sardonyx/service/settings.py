@@ -12,14 +12,14 @@ from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
 
 import yaml
-from pydantic import AfterValidator, Field, HttpUrl, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, HttpUrl, SerializeAsAny, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import public_url
-from sardonyx.service.connectors.apprise.settings import ChannelsByName, ChannelSettings
 from sardonyx.service.connectors.kafka.settings import ClustersByName, is_topic
+from sardonyx.service.contracts.transports import ChannelSettings
 from sardonyx.service.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.reference_data.settings import LookupSettings
@@ -168,6 +168,15 @@ def _public_url(value: str) -> str:
     raise PydanticCustomError("url", "It must be like https://example.org/alerts, without user, query or fragment")
 
 
+def _channel_names(channels: object) -> object:
+    """Refuse what pydantic would refuse by quoting it: URLs hold credentials."""
+    if not isinstance(channels, Mapping):
+        raise SettingsError("channels must be a mapping, such as {mail: {url: ...}}")
+    if not all(isinstance(name, str) and re.fullmatch(r"[A-Za-z0-9._-]{1,100}", name) for name in channels):
+        raise SettingsError("channels: a name may have letters, digits, '.', '_', '-'")
+    return channels
+
+
 _DEFAULT_STREAM = StreamSettings()
 
 
@@ -229,7 +238,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
-    channels: ChannelsByName = Field(
+    channels: Annotated[Mapping[str, SerializeAsAny[ChannelSettings]], BeforeValidator(_channel_names)] = Field(
         default_factory=dict, description="Mail, chat and push services, and Kafka topics, by name."
     )
     kafka: ClustersByName = Field(
@@ -262,9 +271,15 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     @model_validator(mode="after")
     def _clusters_exist(self) -> Self:
         users = {f"source {each.name}": each.kafka for stream in self.streams.values() for each in stream.sources}
-        for user, cluster in (users | {f"channels.{name}": each.kafka for name, each in self.channels.items()}).items():
+        for user, cluster in users.items():
             if cluster not in (None, *self.kafka):
                 raise SettingsError(f"{user}: the setting kafka has no cluster {cluster!r}")
+        return self
+
+    @model_validator(mode="after")
+    def _channels_fit(self) -> Self:
+        for name, channel in self.channels.items():
+            channel.check_in(name, self)
         return self
 
     @model_validator(mode="after")

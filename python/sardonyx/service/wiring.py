@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
-from typing import Any
 
 from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.apprise.items import item_of
-from sardonyx.service.connectors.apprise.sender import Channels
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
-from sardonyx.service.connectors.kafka.transport import TopicWriters
+from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.delivery.dispatcher import Dispatcher
+from sardonyx.service.delivery.facts import FactsReader
 from sardonyx.service.delivery.log import Log
 from sardonyx.service.intake.intake import Intake
 from sardonyx.service.metrics import Metrics
@@ -39,15 +37,13 @@ class Stages:
     The stages work with stored ids, and check no rights.
     """
 
-    def __init__(
-        self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None, account_of: Callable[[str], Any]
-    ) -> None:
+    def __init__(self, settings: ServiceSettings, clock: Clock, lock: ServiceLock | None) -> None:
         """Open the store, or make it; with its `lock`, claim it before anything is loaded. Raises `SettingsError`."""
         self.settings, self.clock = settings, clock
         # Wrong settings, and a file of the user's under the name of the key, are refused before the first write.
         read_key_file(settings.data / "key")
         self.clusters, self.site = clusters_of(settings), site_of(settings)
-        self.channels = Channels(settings, partial(item_of, account_of))
+        self.channels = Channels(settings, clock)
 
         settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.store = store = open_store(
@@ -69,16 +65,10 @@ class Stages:
         self.remarks = Remarks(population.streams)
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
-        self.delivery = Dispatcher(
-            store,
-            self.log,
-            clock,
-            settings,
-            self.publishing.notices.about_endpoint,
-            self.metrics.answered,
-            self.channels,
-            TopicWriters(self.clusters, self.identity),
-        )
+        self.facts = FactsReader(store, self.tenants, population)
+        self.channels.context.identity, self.channels.context.facts_of = self.identity, self.facts.facts_of
+        tell = self.publishing.notices.about_endpoint
+        self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)
 
         self.disconnected: set[object] = set()
         """The Kafka sources and parts of the site's link that do not work at present."""

@@ -9,6 +9,7 @@ from xml.sax.saxutils import escape
 import pytest
 
 from sardonyx import Document, Subscription
+from sardonyx.errors import DocumentError
 from sardonyx.profiles import Profile
 from sardonyx.profiles.prose import laid_out
 from sardonyx.service.accounts import endpoints
@@ -33,7 +34,7 @@ def mailed(opened, mailbox):
     """Subject and text of the mail for each payload, without the name of the subscription."""
 
     async def run(payloads, profile, more):
-        channels = {"mail": {"url": mailbox.url()}}
+        channels = {"mail": {"url": mailbox.url(), "message_bytes": more.pop("message_bytes", None)}}
         async with opened(channels=channels, streams={"s": {"profile": profile}}, **more) as service:
             await endpoints.put(service, "ana", channel="mail", recipient="ana@example.org")
             service.register(Subscription("all", "/*", stream="s"), Delivery(endpoint="ana"))
@@ -73,6 +74,27 @@ def test_an_entry_of_an_index_has_its_expiry_and_bullets(mailed):
 def test_an_alert_without_a_link_leads_to_its_page(mailed, settings, base):
     payload = alert(info(event="Fire", description="LEVEL: Watch<br />SIZE: 2 ha", instruction="Leave:\n* now"))
     assert mailed(payload, **settings) == [("Fire", f"LEVEL: Watch\nSIZE: 2 ha\nLeave:\n* now\n\n{base}/documents/1")]
+
+
+@pytest.mark.parametrize("message_bytes", [400, None])
+def test_a_shortened_alert_keeps_what_to_do(mailed, message_bytes):
+    flood = info(event="Flood", expires=FUTURE, description="The river rises. " * 3000, instruction="Leave:\n* now")
+    fire = info(event="Fire", expires=FUTURE, description="Smoke is near.", instruction="Close windows.")
+    (_, one), (_, both) = mailed(alert(flood), alert(flood, fire), message_bytes=message_bytes)
+    start = r"Expires 2 January 2999, 03:04 UTC\nThe river rises[^\n]*…\nLeave:\n\* now\n"
+    assert re.fullmatch(rf"{start}\nhttp\S+\n.*\(shortened\)\s*", one, re.DOTALL)
+    assert re.match(rf"{start}Fire\nClose windows\.\n\nhttp", both)
+
+
+def test_the_log_says_why_a_mail_has_no_title(mailed, monkeypatch, caplog):
+    def unreadable(*_):
+        raise DocumentError("it is too deep")
+
+    monkeypatch.setattr("sardonyx.service.delivery.facts.document_area", unreadable)
+    mails = mailed(*(alert(info(event=each)) for each in "ABC"))
+    assert all(subject.startswith("all: ") for subject, _ in mails)
+    said = [each for each in caplog.messages if "its title and text cannot be read: it is too deep" in each]
+    assert [each.split(":")[0] for each in said] == ["'0' in 's'", "'1' in 's'"]
 
 
 def test_languages_have_headings(mailed):

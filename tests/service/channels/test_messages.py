@@ -91,3 +91,9 @@ def test_a_link_is_whole_or_left_out():
         _, body, _ = compose([item], Layout(size, 0))
         assert body.startswith("Storm")
         assert set(re.findall(r"http\S*", body)) == ({link} if size >= 89 else set())
+
+
+def test_a_digest_shortens_the_instructions_of_its_alerts_last():
+    items = [Item(name, f"{'Long. ' * 99}\nRun {name}.", essential=frozenset({f"Run {name}."})) for name in "AB"]
+    _, body, count = compose(items, Layout(600, 50, is_plain=True))
+    assert (count, body.count("…\nRun ")) == (2, 2)

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from sardonyx import Document
+from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.delivery import endpoints, log_end
@@ -132,7 +133,7 @@ def test_a_standby_takes_over_from_a_process_that_cannot_read_the_log(tmp_path, 
 
 def test_unsaved_cursors_are_reported_while_delivery_goes_on(service, monkeypatch):
     monkeypatch.setattr(endpoints, "save", fail)
-    monkeypatch.setattr("sardonyx.service.delivery.journal._REPAIR_SECONDS", 0.1)
+    monkeypatch.setattr("sardonyx.service.delivery.journal._REPAIR", Backoff(0.1))
 
     async def run():
         async with receiving() as receiver, listening(service) as client:

@@ -9,20 +9,35 @@ from datetime import timedelta
 from typing import Any
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.connectors.apprise.channel import Channel
-from sardonyx.service.connectors.apprise.sender import ChannelSender
-from sardonyx.service.connectors.webhook.transport import Answer, Message
-from sardonyx.service.problems import Problem
+from sardonyx.service.contracts.transports import CONFIRMATION_DAYS
+from sardonyx.service.delivery.attempts import Attempt, Supervised
+from sardonyx.service.tenants.throttle import ThrottledError
 from sardonyx.service.wiring import Stages
 from sardonyx.store.delivery import confirmations, endpoints
 from sardonyx.store.scope import tenant_of
 
-__all__ = ["check_rate", "confirm", "new_token", "request", "to_confirm", "to_unsubscribe", "unsubscribe"]
+__all__ = [
+    "TooManyConfirmationsError",
+    "check_rate",
+    "confirm",
+    "new_token",
+    "request",
+    "to_confirm",
+    "to_unsubscribe",
+    "unsubscribe",
+]
 
-_VALID = timedelta(days=7)
+_VALID = timedelta(days=CONFIRMATION_DAYS)
 """How long a link confirms, and an unanswered request counts against its recipient's limits."""
 _PER_TENANT, _IN_ALL = 3, 10
 """Unanswered requests to one recipient."""
+
+
+class TooManyConfirmationsError(ThrottledError):
+    """A recipient or a tenant has too many unanswered confirmation requests."""
+
+    kinds = ("too_many_confirmations",)
+    retry_after = 86_400
 
 
 def new_token() -> str:
@@ -44,8 +59,8 @@ def _mailbox(recipient: str) -> str:
     return _digest(local.partition("+")[0].replace(".", "").replace("-", "") + at + domain)
 
 
-def check_rate(stages: Stages, channel: Channel, tenant: str | None, recipient: str) -> None:
-    """Raise a `Problem` of status 429 if no further confirmation may be requested of a recipient."""
+def check_rate(stages: Stages, channel: Supervised, tenant: str | None, recipient: str) -> None:
+    """Raise `TooManyConfirmationsError` if no further confirmation may be requested of a recipient."""
     now, store, mailbox = stages.clock.now(), stages.store, _mailbox(recipient)
     reason = None
     if (
@@ -54,14 +69,14 @@ def check_rate(stages: Stages, channel: Channel, tenant: str | None, recipient: 
     ):
         reason = f"this recipient has too many unanswered confirmation requests; each counts for {_VALID.days} days"
     elif tenant is not None:
-        most = channel.settings.confirmations_per_day
+        most = channel.transport.confirmations_per_day
         if confirmations.count(store, now - timedelta(days=1), tenant=tenant, channel=channel.name) >= most:
             reason = f"{most} confirmation requests of the last 24 hours are unanswered (confirmations_per_day)"
     if reason is not None:
-        raise Problem(429, "too_many_confirmations", reason, {"Retry-After": "86400"})
+        raise TooManyConfirmationsError(reason)
 
 
-async def request(stages: Stages, endpoint_id: str) -> Answer:
+async def request(stages: Stages, endpoint_id: str) -> Attempt:
     """Ask an endpoint's recipient to confirm, and record the attempt. Raises `SettingsError`, and as `check_rate`."""
     token, store = new_token(), stages.store
 
@@ -70,7 +85,7 @@ async def request(stages: Stages, endpoint_id: str) -> Answer:
         if row is None or row.confirmation in (None, "confirmed"):
             raise SettingsError("this endpoint needs no confirmation")
         tenant, now = tenant_of(endpoint_id), stages.clock.now()
-        check_rate(stages, stages.channels.get(row.channel, tenant), tenant, row.recipient)
+        check_rate(stages, stages.channels.find(row.channel, tenant), tenant, row.recipient)
         confirmations.add(
             store, now - _VALID, token_hash=_digest(token), unsubscribe_token=row.unsubscribe_token,
             tenant=tenant or "", channel=row.channel, mailbox=_mailbox(row.recipient), requested_at=now,
@@ -80,13 +95,12 @@ async def request(stages: Stages, endpoint_id: str) -> Answer:
     # It counts before it is sent, so neither concurrent nor aborted requests exceed the limits.
     async with stages.channels.reserving:
         row = await asyncio.to_thread(reserve)
-    answer, is_unsent = await ChannelSender(stages.channels, stages.clock, row).ask(token, _VALID.days)
-    if answer.is_taken:
+    attempt = await stages.delivery.ask_to_confirm(row, f"{stages.channels.base_url}/confirm/{token}")
+    if attempt.is_taken:
         await asyncio.to_thread(confirmations.mark_sent, store, row.unsubscribe_token)
-    elif is_unsent:
+    elif attempt.outcome.is_unsent:
         await asyncio.to_thread(confirmations.withdraw, store, _digest(token))
-    await stages.delivery.record(endpoint_id, Message("", b"", 0, 0), answer)
-    return answer
+    return attempt
 
 
 def to_confirm(stages: Stages, token: str) -> Any | None:

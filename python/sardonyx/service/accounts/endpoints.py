@@ -13,8 +13,8 @@ from sardonyx.errors import SettingsError
 from sardonyx.model import Subscription
 from sardonyx.service.accounts import consent
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.accounts.destination import Destination
-from sardonyx.service.connectors.webhook.transport import Answer
+from sardonyx.service.accounts.destination import Destination, check_destination, columns_of
+from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.tenants.admission import check_endpoint
 from sardonyx.store import Delivery, Store
@@ -51,8 +51,8 @@ async def put(
 
     A webhook has a `url`. Without `secret` or `headers` it keeps its own; a replaced secret signs too, for
     `former_secret_days`. Any other endpoint has a `channel`, and a new `recipient` may be asked to confirm. `owner` is
-    another endpoint, which is told when this one does not work. Raises `SettingsError`, `QuotaError`, and a `Problem`
-    of status 429 for too many confirmation requests.
+    another endpoint, which is told when this one does not work. Raises `SettingsError`, and `QuotaError`, also
+    for too many confirmation requests.
     """
     destination = Destination(url, secret, headers, channel, recipient)
     state = await _put(account, endpoint_id, destination, owner)
@@ -65,7 +65,7 @@ async def put(
 @_in_turn
 async def _put(account: Account, endpoint_id: str, destination: Destination, owner: str | None) -> EndpointState:
     name = account.scope.stored(endpoint_id)
-    await asyncio.to_thread(destination.check, account.stages, name)
+    await asyncio.to_thread(check_destination, account.stages, name, destination)
     holder = account.account_of(name)  # the operator may name a tenant's
     if not _NAME.fullmatch(holder.scope.shown(name)):
         raise SettingsError(f"{endpoint_id!r} is not a valid endpoint name; it may have letters, digits, '.', '_', '-'")
@@ -78,7 +78,7 @@ async def _put(account: Account, endpoint_id: str, destination: Destination, own
     quotas = holder.quotas
     if known is None and quotas is not None and await asyncio.to_thread(holder.endpoint_count) >= quotas.endpoints:
         raise exceeded("endpoints", quotas.endpoints, "too many endpoints")
-    values = await asyncio.to_thread(destination.columns, account.stages, name, known)
+    values = await asyncio.to_thread(columns_of, account.stages, name, destination, known)
     if quotas is not None:
         await asyncio.to_thread(check_endpoint, Holdings(account.store), quotas, name, values)
     values |= {"owner": owner, "changed_at": account.clock.now()}
@@ -150,14 +150,14 @@ async def resume(
     return await _known(account, endpoint_id)
 
 
-async def test(account: Account, endpoint_id: str) -> Answer:
+async def test(account: Account, endpoint_id: str) -> Attempt:
     """Send a message of the type `test` now. Raises `SettingsError` for an unknown endpoint."""
     await _known(account, endpoint_id)
     return await account.stages.delivery.test(account.scope.stored(endpoint_id))
 
 
-async def ask_to_confirm(account: Account, endpoint_id: str) -> Answer:
-    """Send the recipient a new confirmation link. Raises `SettingsError`, and a `Problem` of status 429."""
+async def ask_to_confirm(account: Account, endpoint_id: str) -> Attempt:
+    """Send the recipient a new confirmation link. Raises `SettingsError` and `TooManyConfirmationsError`."""
     await _known(account, endpoint_id)
     return await consent.request(account.stages, account.scope.stored(endpoint_id))
 

@@ -9,7 +9,7 @@ from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
-from sardonyx.service.delivery.facts import facts_of, summary
+from sardonyx.service.delivery.facts import summary
 from sardonyx.store.records import StoredNotification
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
     """
     written = []
     for each in notifications:
-        facts = facts_of(account, each)
+        facts = account.stages.facts.facts_of(account.tenant_id, each)
         title, link = facts.title or each.document_id, (facts.link or "").strip()
         if link.lower().startswith(("http://", "https://")):
             link = quote(link, safe=_IN_URLS)

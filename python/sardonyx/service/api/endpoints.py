@@ -22,7 +22,7 @@ from sardonyx.service.api.models import (
     Place,
     RemovedState,
 )
-from sardonyx.service.connectors.webhook.transport import Answer
+from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.problems import Problem, documented
 
 __all__ = ["router"]
@@ -48,7 +48,7 @@ def router() -> APIRouter:
     def channels(account: Caller) -> Any:
         """The channels for mail, chat and push that endpoints can name."""
         usable = account.stages.channels.usable_by(account.tenant_id)
-        return [{"name": each.name, "takes_recipient": each.takes_recipient} for each in usable]
+        return [{"name": each.name, "takes_recipient": each.transport.takes_recipient} for each in usable]
 
     @routes.get("/endpoints", response_model=list[EndpointState], responses=documented(), tags=tags)
     async def read_all(
@@ -131,7 +131,7 @@ def router() -> APIRouter:
     return routes
 
 
-def _attempt(endpoint_id: str, answer: Answer) -> dict[str, Any]:
+def _attempt(endpoint_id: str, answer: Attempt) -> dict[str, Any]:
     return {
         "endpoint": endpoint_id,
         "first_notification": 0,

@@ -14,9 +14,9 @@ from sardonyx.errors import QuotaError, SettingsError
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.accounts import endpoints
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.connectors.webhook.transport import Answer
+from sardonyx.service.accounts.consent import TooManyConfirmationsError
 from sardonyx.service.console.rendering import Pages, place, route_class
-from sardonyx.service.problems import Problem
+from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.store.reading.activity import batch_sizes
 
 __all__ = ["router"]
@@ -49,9 +49,7 @@ class _Fields:
                 kind = {"url": self.url.strip(), "headers": self._headers()}
             await endpoints.put(account, endpoint_id, owner=self.owner or None, **kind)
         except (SettingsError, QuotaError) as error:
-            return 422, str(error)
-        except Problem as problem:
-            return problem.status_code, problem.detail
+            return 429 if isinstance(error, TooManyConfirmationsError) else 422, str(error)
         return None
 
     def _headers(self) -> dict[str, str] | None:
@@ -79,7 +77,7 @@ def router(pages: Pages) -> APIRouter:
         account: Account,
         request: Request,
         endpoint_id: str,
-        answer: Answer | None = None,
+        answer: Attempt | None = None,
         before: int | None = None,
         refusal: tuple[int, str] | None = None,
         given: _Fields | None = None,
@@ -161,8 +159,8 @@ def router(pages: Pages) -> APIRouter:
     async def ask_to_confirm(account: Caller, request: Request, endpoint_id: str) -> Response:
         try:
             await endpoints.ask_to_confirm(account, endpoint_id)
-        except Problem as problem:
-            refusal = problem.status_code, problem.detail
+        except TooManyConfirmationsError as error:
+            refusal = 429, str(error)
             return await asyncio.to_thread(one, account, request, endpoint_id, refusal=refusal)
         return RedirectResponse(place("endpoints", endpoint_id), 303)
 

@@ -17,7 +17,11 @@ Group = Literal["sardonyx.sources", "sardonyx.transports"]
 
 _SOURCES: dict[str, str] = {}
 
-_TRANSPORTS: dict[str, str] = {}
+_TRANSPORTS = {
+    "url": "sardonyx.service.connectors.apprise.transport:AppriseChannelSettings",
+    "kafka": "sardonyx.service.connectors.kafka.transport:KafkaChannelSettings",
+    "webhook": "sardonyx.service.connectors.webhook.transport:AllWebhooks",
+}
 
 _BUILT_IN = {"sardonyx.sources": _SOURCES, "sardonyx.transports": _TRANSPORTS}
 

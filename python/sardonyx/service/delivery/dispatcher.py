@@ -9,27 +9,22 @@ from contextlib import asynccontextmanager
 from typing import Any
 from weakref import WeakValueDictionary
 
-import aiohttp
-
 from sardonyx.errors import SettingsError
-from sardonyx.service import outgoing
 from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.apprise.sender import Channels, ChannelSender, may_receive
-from sardonyx.service.connectors.kafka.channel import TopicChannel
-from sardonyx.service.connectors.kafka.transport import TopicSender, TopicWriters
-from sardonyx.service.connectors.webhook.limiter import Limiter
-from sardonyx.service.connectors.webhook.transport import Answer, Message, Sender
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.delivery.attempts import Attempt
+from sardonyx.service.delivery.channels import Channels, Sender, may_receive
+from sardonyx.service.delivery.health import Health
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Log
-from sardonyx.service.delivery.worker import Tell, Transport, Worker
-from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.delivery.worker import Tell, Worker
 from sardonyx.store import Store
 from sardonyx.store.delivery import endpoints
 from sardonyx.store.delivery.endpoints import Progress
 
 __all__ = ["Dispatcher"]
 
-_REPAIR_SECONDS = 5.0
+_REPAIR = Backoff(5)
 _CHANGE_WAIT_SECONDS = 20.0
 """How long a change of an endpoint waits for the answer to a message; longer than a webhook's timeout."""
 _STOP_WAIT_SECONDS = 2.0
@@ -38,22 +33,25 @@ _log = logging.getLogger("sardonyx")
 
 
 class Dispatcher:
-    """Delivers the log to all endpoints; each has a worker of its own."""
+    """The supervisor of delivery: each endpoint has a worker of its own. It knows no kind of endpoint."""
 
     def __init__(
-        self, store: Store, log: Log, clock: Clock, settings: ServiceSettings, tell: Tell,
-        on_answer: Callable[[Answer], None], channels: Channels | None = None, topics: TopicWriters | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        store: Store,
+        log: Log,
+        clock: Clock,
+        channels: Channels,
+        tell: Tell,
+        on_attempt: Callable[[Attempt], None],
+    ) -> None:
         self._store = store
         self._log = log
         self._clock = clock
-        self._networks = settings.allowed_networks
-        self._limiter = Limiter(settings.webhooks.concurrency)
         self._tell = tell
         self._channels = channels
-        self._topics = topics or TopicWriters({}, "")
-        self._journal = Journal(store, on_answer, log.stalls)
-        self._client: aiohttp.ClientSession | None = None
+        self._journal = Journal(store, on_attempt, log.stalls)
+        self._health = Health(clock)
+        self._is_running = False
         self._workers: dict[str, asyncio.Task[None]] = {}
         self._sending: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """By endpoint, the lock that its worker holds while a message is on its way."""
@@ -62,7 +60,7 @@ class Dispatcher:
 
     async def start(self) -> None:
         """Start a worker for each endpoint."""
-        self._client = outgoing.client(self._networks)
+        self._is_running = True
         self._writer = asyncio.create_task(self._journal.run())
         self._log.on_rewind = self._rewind
         await self._start_workers()
@@ -70,7 +68,7 @@ class Dispatcher:
     async def _start_workers(self) -> None:
         end = self._log.end
         for row in await asyncio.to_thread(endpoints.load, self._store):
-            if self._client is not None:
+            if self._is_running:
                 self._start(row.endpoint_id, row, 0 if row.has_backlog else end)
 
     async def _stop_workers(self) -> None:
@@ -81,7 +79,7 @@ class Dispatcher:
 
     async def _rewind(self, number: int) -> None:
         async with self._changing:
-            if self._client is not None:
+            if self._is_running:
                 await self._stop_workers()
                 await self._journal.write()
                 await asyncio.to_thread(endpoints.rewind, self._store, number)
@@ -89,15 +87,14 @@ class Dispatcher:
 
     async def stop(self) -> None:
         """Stop all workers; a message that gets no answer soon is sent again at the next start."""
-        client, self._client = self._client, None
+        was_running, self._is_running = self._is_running, False
         busy = {name for name, sending in self._sending.items() if sending.locked()}
         for name in self._workers.keys() - busy:
             self._workers[name].cancel()
         await asyncio.gather(*map(self._stop_after_answer, busy))
         await self._stop_workers()
-        await self._topics.close()
-        if client is not None and self._writer is not None:
-            await client.close()
+        await self._channels.close()
+        if was_running and self._writer is not None:
             self._journal.close()
             await self._writer
             await self._journal.write()
@@ -134,35 +131,27 @@ class Dispatcher:
                 worker.cancel()
                 await asyncio.gather(worker, return_exceptions=True)
             try:
-                if self._client is not None:
+                if self._is_running:
                     await self._journal.write()
                 if write is not None:
                     await asyncio.to_thread(write, self._store, endpoint_id, **values)
             finally:
-                if self._client is not None:
+                if self._is_running:
                     self._start(endpoint_id)
 
-    async def test(self, endpoint_id: str) -> Answer:
-        """Send a message of the type `test`, and return the answer. Raises `SettingsError` for an unknown endpoint."""
+    async def test(self, endpoint_id: str) -> Attempt:
+        """Send a message of the type `test`. Raises `SettingsError` for an unknown endpoint."""
         rows = await asyncio.to_thread(endpoints.load, self._store, endpoint_id=endpoint_id)
-        if not rows or self._client is None:
+        if not rows or not self._is_running:
             raise SettingsError(f"there is no endpoint {endpoint_id!r}")
-        sender = self._sender(rows[0])
-        return await sender.post(await sender.saying("test"))
+        return await Sender(self._channels, rows[0]).send("test")
 
-    async def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
-        """Save an attempt that no worker made."""
-        self._journal.record(endpoint_id, message, answer)
+    async def ask_to_confirm(self, row: Any, link: str) -> Attempt:
+        """Send a confirmation request to an endpoint, given as its row, and save the attempt."""
+        attempt = await Sender(self._channels, row).send("confirmation", link=link)
+        self._journal.record(row.endpoint_id, attempt)
         await self._journal.write()
-
-    def _sender(self, row: Any) -> Transport:
-        if row.channel is not None:
-            assert self._channels is not None
-            if isinstance(channel := self._channels.by_name.get(row.channel), TopicChannel):
-                return TopicSender(self._topics, channel, self._clock, row.endpoint_id)
-            return ChannelSender(self._channels, self._clock, row)
-        assert self._client is not None
-        return Sender(self._client, self._limiter, self._clock, row)
+        return attempt
 
     def _start(self, endpoint_id: str, row: Any = None, empty_up_to: int = 0) -> None:
         self._workers[endpoint_id] = asyncio.create_task(self._deliver(endpoint_id, row, empty_up_to))
@@ -177,17 +166,20 @@ class Dispatcher:
                     run = self._log.stalls.run
                     rows = await run("loading an endpoint", endpoints.load, self._store, endpoint_id=endpoint_id)
                     if not rows:
+                        self._health.forget(endpoint_id)
                         return
                     row = rows[0]
                 if not may_receive(row):
                     return
-                progress, sender = progress or _progress(row), self._sender(row)
-                worker = Worker(progress, self._log, sender, self._clock, self._journal, self._tell, sending)
+                progress, sender = progress or _progress(row), Sender(self._channels, row)
+                worker = Worker(
+                    progress, self._log, sender, self._clock, self._journal, self._health, self._tell, sending
+                )
                 await worker.run(empty_up_to)
             except Exception:  # noqa: BLE001  it is logged
                 # Whatever it is, it must not end delivery.
                 _log.exception("delivery to the endpoint %s was interrupted; restarting", endpoint_id)
-                await asyncio.sleep(_REPAIR_SECONDS)
+                await asyncio.sleep(_REPAIR.seconds())
             else:
                 return
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from shapely.errors import GEOSException
 
@@ -20,12 +19,13 @@ from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.areas.selection import document_area, relevant_parts
 from sardonyx.service.delivery.text import cut
+from sardonyx.service.publishing.subscriptions import LiveSubscriptions
+from sardonyx.service.tenants.registry import Tenants
+from sardonyx.store import Store
+from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import StoredNotification
 
-if TYPE_CHECKING:
-    from sardonyx.service.accounts.account import Account
-
-__all__ = ["facts_of", "summary", "written"]
+__all__ = ["FactsReader", "summary", "written"]
 
 _UNKNOWN = Facts(None, None, None, None)
 _TITLE_CHARACTERS = 120
@@ -35,58 +35,80 @@ _PARTS = 10
 _LANGUAGE_CHARACTERS = 35
 
 
-def facts_of(account: Account, notification: StoredNotification) -> Facts:
-    """What a document says of itself, as far as it is known."""
-    profile = account.profile(notification.stream)
-    is_known = profile is not None or any(each.feed for each in account.settings.stream(notification.stream).sources)
-    if not is_known:
-        return _UNKNOWN
-    payload = notification.payload  # what a join published has no number
-    if payload is None and notification.document is not None and (document := account.document(notification.document)):
-        payload = document.payload
-    if payload is None:
-        return _UNKNOWN
-    try:
-        # RSS and Atom mix in one stream.
-        if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
-            title = entry.title or cut(" ".join((entry.text or "").split()), _TITLE_CHARACTERS)
-            own = Profile.of_feed(payload)
-            end = None if own is None else own.facts(payload).end
-            paragraphs = (with_bullets(entry.text),) if entry.text else ()
-            return Facts(None, None, title, entry.link, end=end, paragraphs=paragraphs)
-        return _UNKNOWN if profile is None else _labelled(_of_parts(account, notification, profile, payload))
-    except (DocumentError, GEOSException):
-        return _UNKNOWN
+class FactsReader:
+    """Reads the documents of notifications, and sees only what their owner may see. Thread-safe; it blocks."""
 
+    def __init__(self, store: Store, tenants: Tenants, population: LiveSubscriptions) -> None:
+        self._store, self._tenants, self._population = store, tenants, population
 
-def _of_parts(account: Account, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:
-    """The facts of the parts that the subscription is about: an alert may warn of drizzle here and a flood there."""
-    if not profile.document.part:
-        return profile.facts(payload)
-    text = _core.decode(payload)  # pieces of bytes would have to keep the declared encoding
-    parts = document_area(profile, text, account.references.streams.geocodes.get(notification.stream)).parts
-    every = shown = sorted(span for part in parts for span in part.spans)
-    if len(every) < 2:
-        return profile.facts(payload)
-    if known := account.subscription(notification.subscription_id):
-        name = account.scope.stored(notification.subscription_id)
-        area = None if known.area is None else read_area(known.area)
-        document = Document("", text, notification.stream, arrival=notification.notified_at)
-        budget, broker = account.stages.tenants.budget, account.stages.publishing.population.broker
-        selector = PartSelector(lambda _: known.subscription, budget, broker)
-        shown = relevant_parts(name, area, document, profile, parts, selector)
-    before, after = text[: every[0][0]], text[every[-1][1] :]
-    found = [profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS]]
-    lines = _by_language(found)
-    if len(shown) > _PARTS:
-        lines.append(f"And {len(shown) - _PARTS:,} more.")
-    ends = [each.end for each in found]
-    return replace(
-        found[0],
-        paragraphs=tuple(lines),
-        link=next((each.link for each in found if each.link), None),
-        end=None if None in ends else max(filter(None, ends)),
-    )
+    def facts_of(self, tenant: str | None, notification: StoredNotification) -> Facts:
+        """What a document says of itself, as far as it is known. Ids are as the tenant or operator writes them."""
+        if (owner := self._tenants.get(tenant)) is None:
+            return _UNKNOWN
+        queries, streams = Queries(self._store, scope=owner.scope), self._population.streams
+        is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
+        profile = self._population.profile(notification.stream) if is_shared else None
+        is_known = profile is not None or any(
+            each.feed for each in streams.settings.stream(notification.stream).sources
+        )
+        if not is_known:
+            return _UNKNOWN
+        payload = notification.payload  # what a join published has no number
+        if (
+            payload is None
+            and notification.document is not None
+            and (document := queries.document(notification.document))
+        ):
+            payload = document.payload
+        if payload is None:
+            return _UNKNOWN
+        try:
+            # RSS and Atom mix in one stream.
+            if (profile is None or profile.name in ROOTS) and (entry := entry_content(payload)):
+                title = entry.title or cut(" ".join((entry.text or "").split()), _TITLE_CHARACTERS)
+                own = Profile.of_feed(payload)
+                end = None if own is None else own.facts(payload).end
+                paragraphs = (with_bullets(entry.text),) if entry.text else ()
+                return Facts(None, None, title, entry.link, end=end, paragraphs=paragraphs)
+            return _UNKNOWN if profile is None else _labelled(self._of_parts(queries, notification, profile, payload))
+        except (DocumentError, GEOSException) as error:
+            unread = Document(notification.document_id, payload, notification.stream)
+            advice = "messages and feed entries show no title, and at most its raw text"
+            streams.warn(unread, "facts", f"its title and text cannot be read: {error}", advice)
+            return _UNKNOWN
+
+    def _of_parts(self, queries: Queries, notification: StoredNotification, profile: Profile, payload: bytes) -> Facts:
+        """The facts of the parts that the subscription is about: one may warn of drizzle, another of a flood."""
+        if not profile.document.part:
+            return profile.facts(payload)
+        text = _core.decode(payload)  # pieces of bytes would have to keep the declared encoding
+        parts = document_area(profile, text, self._population.streams.geocodes.get(notification.stream)).parts
+        every = shown = sorted(span for part in parts for span in part.spans)
+        if len(every) < 2:
+            return profile.facts(payload)
+        if known := queries.subscription(notification.subscription_id):
+            name = queries.scope.stored(notification.subscription_id)
+            area = None if known.area is None else read_area(known.area)
+            document = Document("", text, notification.stream, arrival=notification.notified_at)
+            budget, broker = self._tenants.budget, self._population.broker
+            selector = PartSelector(lambda _: known.subscription, budget, broker)
+            shown = relevant_parts(name, area, document, profile, parts, selector)
+        before, after = text[: every[0][0]], text[every[-1][1] :]
+        found = [profile.facts(before + text[start:end] + after) for start, end in shown[:_PARTS]]
+        lines = _by_language(found)
+        if len(shown) > _PARTS:
+            lines.append(f"And {len(shown) - _PARTS:,} more.")
+        ends = [each.end for each in found]
+        return replace(
+            found[0],
+            paragraphs=tuple(lines),
+            # With their titles, or what to do in a flood could stand under the title of a fire.
+            instructions=tuple(
+                line for each in found if each.instructions for line in (each.title or "", *each.instructions)
+            ),
+            link=next((each.link for each in found if each.link), None),
+            end=None if None in ends else max(filter(None, ends)),
+        )
 
 
 def _by_language(parts: Sequence[Facts]) -> list[str]:

@@ -8,7 +8,8 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
-from sardonyx.service.connectors.webhook.transport import Answer, Message
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.log import Entry
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store import Store
@@ -18,17 +19,17 @@ from sardonyx.store.delivery.endpoints import Outcomes, Progress
 
 _WRITE_SECONDS = 0.1
 """After a crash, what was delivered in this time is delivered again."""
-_REPAIR_SECONDS = 5.0
+_REPAIR = Backoff(5)
 _log = logging.getLogger("sardonyx")
 
 
 class Journal:
     """Collects what workers did, and writes it together."""
 
-    def __init__(self, store: Store, on_answer: Callable[[Answer], None], stalls: Stalls) -> None:
+    def __init__(self, store: Store, on_attempt: Callable[[Attempt], None], stalls: Stalls) -> None:
         self._store = store
         self._stalls = stalls
-        self._on_answer = on_answer
+        self._on_attempt = on_attempt
         self._new = Outcomes()
         self._unsaved: deque[Outcomes] = deque()
         self._news = asyncio.Event()
@@ -40,18 +41,18 @@ class Journal:
         self._new.progress[progress.endpoint_id] = replace(progress)
         self._news.set()
 
-    def record(self, endpoint_id: str, message: Message, answer: Answer) -> None:
-        """Keep a request and its answer."""
-        self._on_answer(answer)
+    def record(self, endpoint_id: str, attempt: Attempt) -> None:
+        """Keep an attempt."""
+        self._on_attempt(attempt)
         self._new.attempts.append(
             {
                 "endpoint": endpoint_id,
-                "first_notification": message.first,
-                "last_notification": message.last,
-                "attempted_at": answer.started,
-                "duration_ms": answer.duration.total_seconds() * 1000,
-                "status": answer.status,
-                "answer": answer.text,
+                "first_notification": attempt.first,
+                "last_notification": attempt.last,
+                "attempted_at": attempt.started,
+                "duration_ms": attempt.duration.total_seconds() * 1000,
+                "status": attempt.status,
+                "answer": attempt.text,
             }
         )
         self._news.set()
@@ -60,7 +61,7 @@ class Journal:
         """Keep that the endpoint knows of a gap."""
         self._new.reported_gaps[endpoint_id] = up_to
 
-    def give_up(self, endpoint_id: str, entry: Entry, answer: Answer) -> None:
+    def give_up(self, endpoint_id: str, entry: Entry, attempt: Attempt) -> None:
         """Keep a notification that the endpoint refuses as a dead letter."""
         told = entry.notification
         self._new.dead_letters.append(
@@ -68,7 +69,7 @@ class Journal:
                 "document": told.document,
                 "subscription_id": told.subscription_id,
                 "kind": "refused_by_endpoint",
-                "message": f"the endpoint {endpoint_id} refuses the notification, but accepts later ones: {answer}",
+                "message": f"the endpoint {endpoint_id} refuses the notification, but accepts later ones: {attempt}",
                 "document_id": told.document_id,
                 "stream": told.stream,
                 "endpoint": endpoint_id,
@@ -88,7 +89,7 @@ class Journal:
                 return
             except Exception:  # noqa: BLE001  it is tried again, and logged
                 _log.exception("delivery continues, but its cursors cannot be saved")
-                await asyncio.sleep(_REPAIR_SECONDS)
+                await asyncio.sleep(_REPAIR.seconds())
 
     def close(self) -> None:
         """Let `run` end when it has written."""

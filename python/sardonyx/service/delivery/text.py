@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-__all__ = ["cut", "inert", "one_line", "plain", "readable", "shortened"]
+__all__ = ["cut", "excerpt", "inert", "one_line", "plain", "readable", "shortened"]
 
+_LEAST_CHARACTERS = 10
+"""A shorter start of a line says nothing."""
 _CONTROL = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _URL = re.compile(r"(https?://[^\s<>\"]+)", re.IGNORECASE)
 _IPV6_HOST = re.compile(r"\w+://\[[0-9a-fA-F:.]+\](?=[:/]|$)")
@@ -70,8 +72,28 @@ def cut(text: str, characters: int) -> str:
     return f"{start} …" if _URL.search(start[-2000:].rpartition(" ")[2].rpartition("\n")[2]) else f"{start}…"
 
 
-def shortened(text: str, fits: Callable[[str], bool]) -> str:
-    """The text, or its longest start that fits with an ellipsis; empty if none does.
+def excerpt(text: str, characters: int, essential: Collection[str] = ()) -> str:
+    """As `cut`, but the `essential` lines lose nothing while any other line is left.
+
+    >>> excerpt("The river rises quickly.\\nLeave now.\\nOld Town", 28, {"Leave now."})
+    'The river rises…\\nLeave now.'
+    """
+    if essential and len(text) > characters:
+        lines, kept = text.split("\n"), []
+        room = characters - sum(len(line) + 1 for line in lines if line in essential)
+        for line in lines:
+            if line in essential:
+                kept.append(line)
+                continue
+            if room > min(len(line), _LEAST_CHARACTERS):
+                kept.append(cut(line, room - 1))
+            room -= len(line) + 1
+        text = "\n".join(kept)
+    return cut(text, characters)
+
+
+def shortened(text: str, fits: Callable[[str], bool], essential: Collection[str] = ()) -> str:
+    """The text, or its longest `excerpt` that fits; empty if none does.
 
     >>> shortened("Severe thunderstorms", lambda text: len(text) <= 10)
     'Severe th…'
@@ -81,8 +103,8 @@ def shortened(text: str, fits: Callable[[str], bool]) -> str:
     low, high = 0, len(text)
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (middle, high) if fits(cut(text, middle)) else (low, middle)
-    return cut(text, low) if low > 1 else ""
+        low, high = (middle, high) if fits(excerpt(text, middle, essential)) else (low, middle)
+    return excerpt(text, low, essential) if low > 1 else ""
 
 
 def readable(xml: str) -> str:

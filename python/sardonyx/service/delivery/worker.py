@@ -4,24 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
-from typing import Protocol
+from typing import Any
 
 from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.webhook.transport import Answer, Message
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.delivery.attempts import Attempt
+from sardonyx.service.delivery.channels import Sender
+from sardonyx.service.delivery.health import Health
 from sardonyx.service.delivery.journal import Journal
 from sardonyx.service.delivery.log import Entry, Follower, Log
 from sardonyx.store.delivery.endpoints import Progress
 
-__all__ = ["Tell", "Transport", "Worker"]
+__all__ = ["Tell", "Worker"]
 
 _MOST = 100
 _REFUSALS = 5
 """So often an endpoint may refuse a notification before others are tried without it."""
-_LONGEST_WAIT = timedelta(minutes=10)
+_BACKOFF = Backoff(1, longest=600, jitter=(1, 1.2))
 _TOLD_AFTER = timedelta(hours=1)
 _PAUSED_AFTER = timedelta(days=3)
 _IMPLAUSIBLE = timedelta(days=2)
@@ -33,28 +35,12 @@ Tell = Callable[[str, str, datetime, str], Awaitable[None]]
 """Tells the owner of an endpoint: what happened, to which, since when, and the answer. Saying it again does nothing."""
 
 
-class Transport(Protocol):
-    """Makes and sends the messages of one endpoint: a webhook or a channel."""
-
-    batch_bytes: int | None
-    """The most JSON of notifications in one message."""
-
-    async def compose(self, entries: Sequence[Entry]) -> Message:
-        """A message with the first notification, and with as many of the next ones as fit."""
-
-    async def saying(self, kind: str, place: int = 0) -> Message:
-        """A `test`, or a `gap` up to some place in the log."""
-
-    async def post(self, message: Message) -> Answer:
-        """Send a message. Whatever goes wrong is in the answer."""
-
-
 class Worker:
     """Delivers to one endpoint until it is paused or cancelled."""
 
     def __init__(
-        self, progress: Progress, log: Log, sender: Transport, clock: Clock, journal: Journal, tell: Tell,
-        sending: asyncio.Lock,
+        self, progress: Progress, log: Log, sender: Sender, clock: Clock, journal: Journal, health: Health,
+        tell: Tell, sending: asyncio.Lock,
     ) -> None:  # fmt: skip
         """The worker holds `sending` while it awaits an answer, and notes a delivery before it awaits anything else."""
         self._sending = sending
@@ -63,6 +49,7 @@ class Worker:
         self._sender = sender
         self._clock = clock
         self._journal = journal
+        self._health = health
         self._tell = tell
         self._waiting: deque[Entry] = deque()
         self._ahead: set[int] = set()
@@ -94,17 +81,17 @@ class Worker:
 
     async def _deliver_gap(self, follower: Follower, up_to: int) -> None:
         """Say that older notifications were deleted before they could be delivered."""
-        message = await self._sender.saying("gap", up_to)
-        answer = await self._send(message)
-        if not answer.is_taken:
-            is_refusal = answer.status not in (None, 429) and answer.wait is None and not answer.is_gone
+        attempt = await self._send("gap", up_to=up_to)
+        self._progress.tried_up_to = None
+        if not attempt.is_taken:
+            is_refusal = attempt.outcome.verdict == "refused" and attempt.outcome.wait is None
             if not is_refusal or not await self._takes_another(follower):
-                await self._failed(message, answer)
+                await self._failed(attempt)
                 return
             refused = (
                 "the endpoint %s refuses the message that notifications up to %d were deleted, but accepts others: %s"
             )
-            _log.warning(refused, self._progress.endpoint_id, up_to, answer)
+            _log.warning(refused, self._progress.endpoint_id, up_to, attempt)
         self._progress.gap_up_to = None
         self._journal.told_gap(self._progress.endpoint_id, up_to)
         self._arrived(0)
@@ -119,17 +106,17 @@ class Worker:
             self._arrived(0)
             return True
         offered = self._batch()
-        message = await self._sender.compose(offered)
-        batch = [entry for entry in offered if entry.number <= message.last]
-        answer = await self._send(message)
-        if answer.is_taken:
+        attempt = await self._send("notifications", notifications=offered)
+        self._progress.tried_up_to = None
+        count, is_refusal = len(offered[: attempt.outcome.count]), attempt.outcome.verdict == "refused"
+        if attempt.is_taken:
             self._given_up = None
-            self._arrived(len(batch))
-        elif answer.refuses_content and len(batch) > 1:
+            self._arrived(count)
+        elif is_refusal and count > 1:
             # Perhaps because of one of them.
-            self._size = len(batch) // 2
-        elif not (answer.refuses_content and await self._goes_on_without(follower, answer)):
-            await self._failed(message, answer)
+            self._size = count // 2
+        elif not (is_refusal and await self._goes_on_without(follower, attempt)):
+            await self._failed(attempt)
         return True
 
     def _batch(self) -> list[Entry]:
@@ -145,16 +132,13 @@ class Worker:
             batch.append(entry)
         return batch
 
-    async def _send(self, message: Message) -> Answer:
-        answer = await self._post(message)
-        self._progress.tried_up_to = None
-        return answer
-
-    async def _post(self, message: Message) -> Answer:
+    async def _send(self, kind: str, **content: Any) -> Attempt:
         async with self._sending:
-            answer = await self._sender.post(message)
-        self._journal.record(self._progress.endpoint_id, message, answer)
-        return answer
+            attempt = await self._sender.send(kind, **content)
+        self._journal.record(self._progress.endpoint_id, attempt)
+        if attempt.is_taken:
+            self._health.succeeded(self._progress.endpoint_id)
+        return attempt
 
     def _arrived(self, count: int) -> None:
         progress = self._progress
@@ -166,12 +150,12 @@ class Worker:
         progress.attempts, progress.failing_since, progress.due_at = 0, None, None
         self._journal.note(progress)
 
-    async def _goes_on_without(self, follower: Follower, answer: Answer) -> bool:
+    async def _goes_on_without(self, follower: Follower, attempt: Attempt) -> bool:
         """Give up a notification that was refused often, if the endpoint takes one of another document."""
         refused = self._waiting[0]
         if _document(refused) != self._given_up and not await self._takes_another(follower, refused):
             return False
-        self._journal.give_up(self._progress.endpoint_id, refused, answer)
+        self._journal.give_up(self._progress.endpoint_id, refused, attempt)
         self._given_up = _document(refused)
         self._arrived(1)
         return True
@@ -186,30 +170,30 @@ class Worker:
         entry = await follower.another(after, document, self._ahead, further)
         if entry is None:
             return False
-        message = await self._sender.compose([entry])
-        answer = await self._post(message)
-        if answer.is_taken:
+        attempt = await self._send("notifications", notifications=[entry])
+        if attempt.is_taken:
             self._ahead.add(entry.number)
-        return answer.is_taken
+        return attempt.is_taken
 
-    async def _failed(self, message: Message, answer: Answer) -> None:
+    async def _failed(self, attempt: Attempt) -> None:
         """Try again later; tell the owner after an hour, and pause after days, unless the channel is at fault."""
         progress, now = self._progress, self._clock.now()
-        progress.tried_up_to = message.last
+        progress.tried_up_to = attempt.last
         progress.attempts += 1
         begins = progress.failing_since is None or progress.failing_since > now
         if begins or now - (progress.due_at or now) > _IMPLAUSIBLE:
             progress.failing_since = now
-        wait = answer.wait or min(timedelta(seconds=2 ** min(progress.attempts - 1, 20)), _LONGEST_WAIT)
-        progress.due_at = now + wait * random.uniform(1, 1.2)  # noqa: S311  so that not all come back at once
+        progress.due_at = now + timedelta(seconds=_BACKOFF.seconds(progress.attempts, attempt.outcome.wait))
         since = progress.failing_since or now
         lasted = now - since
-        if answer.is_gone or (lasted >= _PAUSED_AFTER and not answer.is_channel_fault):
-            _log.warning("the endpoint %s is paused: %s", progress.endpoint_id, answer)
-            await self._tell("endpoint-paused", progress.endpoint_id, since, str(answer))
-            progress.paused_at, progress.paused_reason, progress.due_at = now, str(answer), None
-        elif lasted >= _TOLD_AFTER:
-            await self._tell("endpoint-failing", progress.endpoint_id, since, str(answer))
+        if attempt.outcome.verdict == "gone" or (lasted >= _PAUSED_AFTER and not attempt.outcome.is_channel_fault):
+            _log.warning("the endpoint %s is paused: %s", progress.endpoint_id, attempt)
+            await self._tell("endpoint-paused", progress.endpoint_id, since, str(attempt))
+            progress.paused_at, progress.paused_reason, progress.due_at = now, str(attempt), None
+        else:
+            self._health.failed(progress.endpoint_id, attempt)
+            if lasted >= _TOLD_AFTER:
+                await self._tell("endpoint-failing", progress.endpoint_id, since, str(attempt))
         self._journal.note(progress)
 
 

@@ -13,8 +13,9 @@ from types import FrameType
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
 from sardonyx.service.app import create_app
-from sardonyx.service.connectors.apprise.sender import channels_of
+from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
+from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
 from sardonyx.service.service import Service
@@ -51,7 +52,7 @@ class Server(Listener):
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
         await super().startup(sockets)
-        self._service.stages.channels.port = self.servers[0].sockets[0].getsockname()[1]
+        self._service.stages.channels.listen_on(self.servers[0].sockets[0].getsockname()[1])
         self._on_start(address_of(self.servers[0].sockets[0]))
 
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:
@@ -145,7 +146,7 @@ def _open(
             Profile.load(stream.profile)
     clusters_of(settings)
     site_of(settings)
-    channels_of(settings)
+    Channels(settings, Clock())
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     if on_wait is not None:
         return stand_by(settings, listening, partial(on_wait, address_of(listening)))

@@ -19,13 +19,13 @@ from sardonyx.errors import MissingExtraError, SettingsError
 from sardonyx.service.connectors.apprise import wire
 from sardonyx.service.connectors.apprise.failures import capturing
 from sardonyx.service.connectors.apprise.messages import Layout
-from sardonyx.service.connectors.apprise.outcomes import Fault, Outcome, failure_of, seconds_until_reset
+from sardonyx.service.connectors.apprise.outcomes import Fault, Reply, failure_of, seconds_until_reset
 from sardonyx.service.connectors.apprise.pacing import Holds, Throttle
 from sardonyx.service.connectors.apprise.rendering import Rendering
 from sardonyx.service.connectors.apprise.services import traits_of
-from sardonyx.service.connectors.apprise.settings import ChannelSettings
-from sardonyx.service.connectors.webhook.headers import redact
+from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.delivery.text import one_line
+from sardonyx.service.outgoing import redact
 
 __all__ = ["Channel", "Shipment", "is_mail_address"]
 
@@ -41,7 +41,6 @@ _URGENT = 2
 """Threads for tests and confirmations, which a user waits for, and which must not queue behind notifications."""
 _LONGEST_INTERVAL = 10.0
 """Seconds that a message waits for a rate limit to reset. After that, the service's `Retry-After` takes over."""
-_LOG_SECONDS = 600.0
 _OVERLOADED = (421, 429)
 """The statuses with which SMTP and HTTP servers limit a sender's rate."""
 
@@ -67,7 +66,7 @@ class Shipment:
     """Apprise's record of the URL's targets that have the message."""
     memo: dict[Any, Any] = field(default_factory=dict)
     """What Apprise remembers of these targets."""
-    overdue: asyncio.Future[Outcome] | None = None
+    overdue: asyncio.Future[Reply] | None = None
     """The attempt that was still running at its timeout."""
     failed_at: float | None = None
     """The monotonic time of the last failure."""
@@ -78,7 +77,7 @@ class Shipment:
 class Channel:
     """A configured channel. `check` and `layout` are thread-safe; `send` belongs to one event loop."""
 
-    def __init__(self, name: str, settings: ChannelSettings) -> None:
+    def __init__(self, name: str, settings: AppriseSettings) -> None:
         """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
         try:
             import apprise
@@ -97,8 +96,8 @@ class Channel:
         self._slots, self._urgent_slots = asyncio.Semaphore(settings.concurrency), asyncio.Semaphore(_URGENT)
         self._throttle = Throttle()
         self.holds = Holds()
-        self._accepted_at = self._logged_at = float("-inf")
-        """Monotonic times: the start of the last accepted attempt, and the last warning in the log."""
+        self._accepted_at = float("-inf")
+        """The monotonic time at which the last accepted attempt began."""
         wire.install()
         try:
             self._url = settings.expanded_url()
@@ -129,17 +128,6 @@ class Channel:
             except SettingsError as error:
                 errors.append(error)
         raise errors[0]
-
-    def allows(self, tenant: str | None) -> bool:
-        """Whether a tenant may use it; None is the operator."""
-        allowed = self.settings.tenants
-        return tenant is None or (self.takes_recipient if allowed is None else tenant in allowed)
-
-    def needs_confirmation(self, tenant: str | None, recipient: str | None) -> bool:
-        """Whether a recipient must agree before anything is delivered."""
-        if recipient is None:
-            return False
-        return self.settings.confirm_all or (tenant is not None and is_mail_address(recipient))
 
     def check(self, recipient: str | None) -> None:
         """Raise `SettingsError` unless the channel can send to this recipient, and to nobody else."""
@@ -202,10 +190,10 @@ class Channel:
     async def send(
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], *, is_urgent: bool = False,
         shipment: Shipment | None = None,
-    ) -> Outcome:  # fmt: skip
-        """Send plain text when a thread is free; `headers` are for SMTP. Every failure is in the outcome.
+    ) -> Reply:  # fmt: skip
+        """Send plain text when a thread is free; `headers` are for SMTP. Every failure is in the reply.
 
-        The outcome holds no secret. Pass the same `shipment` when a message is sent again. Cancelling returns at once.
+        The reply holds no secret. Pass the same `shipment` when a message is sent again. Cancelling returns at once.
         The thread then keeps its slot until it ends, but never delays the process's exit.
         """
         shipment = shipment or Shipment()
@@ -214,46 +202,43 @@ class Channel:
             running = await self._start(recipient, title, body, headers, shipment, is_urgent=is_urgent)
         seconds = self.settings.timeout_seconds
         if (await asyncio.wait([running], timeout=seconds))[0]:
-            outcome = running.result()
+            reply = running.result()
         else:
             shipment.overdue = running
-            outcome = Outcome(None, f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
-        return outcome if outcome.is_accepted else self._attributed(outcome, shipment)
+            reply = Reply(None, f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
+        return reply if reply.is_accepted else self._attributed(reply, shipment)
 
-    def _attributed(self, outcome: Outcome, shipment: Shipment) -> Outcome:
+    def _attributed(self, reply: Reply, shipment: Shipment) -> Reply:
         """Blame the recipient for an unclear failure only if it came twice, and the channel served another between."""
         serves_others = shipment.failed_at is not None and self._accepted_at > shipment.failed_at
-        fails_alone = serves_others and outcome.status == shipment.failed_status and outcome.status not in _OVERLOADED
-        shipment.failed_at = now = time.monotonic()
-        shipment.failed_status = outcome.status
-        if outcome.fault is Fault.RECIPIENT or (outcome.fault is Fault.NOT_FOUND and fails_alone):
-            return replace(outcome, fault=Fault.RECIPIENT)
-        if not serves_others and now - self._logged_at >= _LOG_SECONDS:
-            self._logged_at = now
-            reason = f"{outcome.status or ''} {outcome.text}".strip()
-            _log.warning("the channel %s could not send a message: %s", self.name, reason)
-        return replace(outcome, is_channel_fault=self.takes_recipient and not fails_alone)
+        fails_alone = serves_others and reply.status == shipment.failed_status and reply.status not in _OVERLOADED
+        shipment.failed_at = time.monotonic()
+        shipment.failed_status = reply.status
+        if reply.fault is Fault.RECIPIENT or (reply.fault is Fault.NOT_FOUND and fails_alone):
+            return replace(reply, fault=Fault.RECIPIENT)
+        cause = "" if serves_others else f"{reply.status or ''} {reply.text}".strip()
+        return replace(reply, is_channel_fault=self.takes_recipient and not fails_alone, cause=cause)
 
     async def _start(
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment,
         *, is_urgent: bool,
-    ) -> asyncio.Future[Outcome]:  # fmt: skip
+    ) -> asyncio.Future[Reply]:  # fmt: skip
         """Wait for the throttle and a free slot, and start an attempt in a thread."""
         loop, slots = asyncio.get_running_loop(), self._urgent_slots if is_urgent else self._slots
-        done: asyncio.Future[Outcome] = loop.create_future()
+        done: asyncio.Future[Reply] = loop.create_future()
 
-        def finish(outcome: Outcome) -> None:
+        def finish(reply: Reply) -> None:
             slots.release()
-            if outcome.is_accepted:
+            if reply.is_accepted:
                 self._accepted_at = max(self._accepted_at, began)
-                self._throttle.delay(recipient, outcome.wait.total_seconds() if outcome.wait else 0)
-                outcome = replace(outcome, wait=None)
-            done.set_result(replace(outcome, text=self._redacted(outcome.text), seconds=time.monotonic() - began))
+                self._throttle.delay(recipient, reply.wait.total_seconds() if reply.wait else 0)
+                reply = replace(reply, wait=None)
+            done.set_result(replace(reply, text=self._redacted(reply.text), seconds=time.monotonic() - began))
 
         def run() -> None:
-            outcome = self._send(recipient, title, body, headers, shipment)
+            reply = self._send(recipient, title, body, headers, shipment)
             with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(finish, outcome)
+                loop.call_soon_threadsafe(finish, reply)
 
         if not is_urgent:
             await self._throttle.wait(recipient)
@@ -263,20 +248,20 @@ class Channel:
             async with asyncio.timeout(seconds if is_urgent else None):
                 await slots.acquire()
         except TimeoutError:
-            done.set_result(Outcome(None, f"the channel was busy for {seconds:g} s", is_unsent=True))
+            done.set_result(Reply(None, f"the channel was busy for {seconds:g} s", is_unsent=True))
             return done
         began = time.monotonic()
         self._throttle.delay(recipient, self._interval)  # the wait for a slot may have used up the interval
         try:
             threading.Thread(target=run, name=f"channel {self.name}", daemon=True).start()
         except RuntimeError as error:
-            finish(Outcome(None, str(error), is_unsent=True))
+            finish(Reply(None, str(error), is_unsent=True))
         return done
 
     def _send(
         self, recipient: str | None, title: str, body: str, headers: Mapping[str, str], shipment: Shipment
-    ) -> Outcome:
-        """One attempt, in a thread of its own. The outcome's text may hold secrets."""
+    ) -> Reply:
+        """One attempt, in a thread of its own. The reply's text may hold secrets."""
         exchange = wire.Exchange(shipment.message_id, bool(re.search(r"[?&]redirect=", self._url)))
         with capturing() as report, wire.observing(exchange):
             try:
@@ -288,7 +273,7 @@ class Channel:
                 rendering = self._rendering(plugin)
                 if not rendering.fits(title, body):
                     reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
-                    return Outcome(None, f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
+                    return Reply(None, f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
                 if self.is_smtp:
                     plugin.headers.update(headers)
                 if plugin.notify(**rendering.arguments(title, body)):
@@ -297,15 +282,15 @@ class Channel:
                 report.error = error
         return failure_of(report, exchange, self._url, takes_recipient=self.takes_recipient)
 
-    def _success(self, exchange: wire.Exchange) -> Outcome:
+    def _success(self, exchange: wire.Exchange) -> Reply:
         refusals = "; ".join(
             f"a copy was refused: {code} {text.decode(errors='replace')}"
             for code, text in exchange.refused_copies.values()
         )
-        if refusals:  # not in the outcome, which a tenant may read
+        if refusals:  # not in the reply, which a tenant may read
             _log.warning("the channel %s sent a mail, but %s", self.name, self._redacted(refusals))
         wait = timedelta(seconds=min(seconds_until_reset(exchange.response), _LONGEST_INTERVAL))
-        return Outcome(250 if self.is_smtp else 200, wait=wait)
+        return Reply(250 if self.is_smtp else 200, wait=wait)
 
     def _redacted(self, text: str) -> str:
         return one_line(redact(text, self._secrets))[:500]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from sardonyx.service.delivery.text import cut, inert, one_line, plain, shortened
+from sardonyx.service.delivery.text import cut, excerpt, inert, one_line, plain, shortened
 
 __all__ = ["TEXT_CHARACTERS", "Item", "Layout", "compose"]
 
@@ -29,6 +29,8 @@ class Item:
     link: str = ""
     subscription_id: str = ""
     document_id: str = ""
+    essential: frozenset[str] = frozenset()
+    """Lines of the text that are shortened last, such as what to do."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +64,8 @@ def compose(items: Sequence[Item], layout: Layout, footer: str = "") -> tuple[st
     """
     draft = _Draft(layout, footer)
     if len(_merged(items)) > 1:
-        for excerpt in _EXCERPTS:
-            if draft.fits(message := draft.digest(items, excerpt)):
+        for characters in _EXCERPTS:
+            if draft.fits(message := draft.digest(items, characters)):
                 return *message, len(items)
     count, too_many = 1, len(items) + 1
     while too_many - count > 1:
@@ -95,8 +97,8 @@ def _source(subscription_ids: Sequence[str]) -> str:
     return names and f"Subscription: {cut(one_line(names), _TITLE_CHARACTERS)}"
 
 
-def _is_cut(item: Item, excerpt: int) -> bool:
-    return len(one_line(item.title)) > _TITLE_CHARACTERS or len(plain(item.text)) > excerpt
+def _is_cut(item: Item, characters: int) -> bool:
+    return len(one_line(item.title)) > _TITLE_CHARACTERS or len(plain(item.text)) > characters
 
 
 class _Draft:
@@ -108,20 +110,20 @@ class _Draft:
     def fits(self, message: tuple[str, str]) -> bool:
         return self._layout.fits(*message)
 
-    def digest(self, items: Sequence[Item], excerpt: int) -> tuple[str, str]:
+    def digest(self, items: Sequence[Item], characters: int) -> tuple[str, str]:
         merged = _merged(items)
         blocks = (
             _join(
                 "\n",
                 cut(one_line(item.title), _TITLE_CHARACTERS),
-                cut(plain(item.text), excerpt) if excerpt else "",
+                excerpt(plain(item.text), characters, item.essential) if characters else "",
                 item.link,
-                _source(names) if excerpt else "",
+                _source(names) if characters else "",
             )
             for item, names in merged
         )
         title = self._title(merged[0][0].title, f" (and {len(merged) - 1} more)") if self._layout.title_size else ""
-        note = _SHORTENED if any(_is_cut(item, excerpt) for item, _ in merged) else ""
+        note = _SHORTENED if any(_is_cut(item, characters) for item, _ in merged) else ""
         return title, _join("\n\n", self._safe("\n\n".join(blocks)), note, self._footer)
 
     def single(self, item: Item, subscription_ids: Sequence[str]) -> tuple[str, str]:
@@ -133,20 +135,19 @@ class _Draft:
         def message(*parts: str) -> tuple[str, str]:
             return title, _join("\n\n", self._safe(_join("\n\n", *parts)), self._footer) or title
 
-        text = cut(plain(item.text), TEXT_CHARACTERS)
+        text = excerpt(plain(item.text), TEXT_CHARACTERS, item.essential)
         note = _SHORTENED if _is_cut(item, TEXT_CHARACTERS) else ""
         for source in (_source(subscription_ids), ""):
             if self.fits(whole := message(heading, text, item.link, source, note)):
                 return whole
-        # By importance: the start of the title, the link, the rest of the title, the text.
+        # By importance: the start of the title, the link, the rest of the title, essential lines, the other text.
         least = "" if title else cut(heading, _LEAST_TITLE_CHARACTERS)
         link = item.link if self.fits(message(least, item.link, _SHORTENED)) else ""
         heading = shortened(heading, lambda start: self.fits(message(start, link, _SHORTENED)))
         if not (title or heading):
             return whole
-        text = shortened(
-            cut(text, self._layout.size), lambda start: self.fits(message(heading, start, link, _SHORTENED))
-        )
+        text = excerpt(text, self._layout.size, item.essential)
+        text = shortened(text, lambda start: self.fits(message(heading, start, link, _SHORTENED)), item.essential)
         return message(heading, text, link, _SHORTENED)
 
     def _title(self, text: str, suffix: str = "") -> str:

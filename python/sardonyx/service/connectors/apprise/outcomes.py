@@ -1,4 +1,4 @@
-"""`Outcome`: what came of sending a message, and whose fault a failure is."""
+"""`Reply`: what came of sending a message, and whose fault a failure is."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ from urllib.parse import urlsplit
 
 from sardonyx.service.connectors.apprise.failures import Report
 from sardonyx.service.connectors.apprise.wire import Exchange
-from sardonyx.service.connectors.webhook.transport import REFUSES_CONTENT, retry_after
+from sardonyx.service.contracts.backoff import retry_after
+from sardonyx.service.outgoing import REFUSES_CONTENT
 
-__all__ = ["Fault", "Outcome", "failure_of", "seconds_until_reset"]
+__all__ = ["Fault", "Reply", "failure_of", "seconds_until_reset"]
 
 _NO_MAILBOX_CODE = re.compile(r"5\.(1\.(1|2|3|6|10)|2\.1)\b")
 """RFC 3463 and 7505: no such mailbox or domain, a bad address, moved, a domain without mail, disabled."""
@@ -59,8 +60,8 @@ class Fault(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
-    """What came of sending a message."""
+class Reply:
+    """What Apprise and its service made of a message."""
 
     status: int | None
     """The SMTP or HTTP status; None without a response, and for an error in a response of status 200."""
@@ -74,6 +75,8 @@ class Outcome:
     """How long the service asks to wait before the next request."""
     is_channel_fault: bool = False
     """Whether all recipients of the channel may be failing alike."""
+    cause: str = ""
+    """For the operator's log, if the channel has served nobody since the message first failed."""
 
     @property
     def is_accepted(self) -> bool:
@@ -81,19 +84,19 @@ class Outcome:
         return self.status is not None and 200 <= self.status < 300
 
 
-def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient: bool) -> Outcome:
-    """The outcome of a failed attempt on the channel of some URL. Its text may hold secrets."""
+def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient: bool) -> Reply:
+    """The reply of a failed attempt on the channel of some URL. Its text may hold secrets."""
     if (reply := report.smtp_reply()) is not None:
         is_unsent = isinstance(report.error, smtplib.SMTPConnectError | smtplib.SMTPAuthenticationError)
-        return Outcome(*reply, _smtp_fault(report.error, *reply), is_unsent)
+        return Reply(*reply, _smtp_fault(report.error, *reply), is_unsent)
     if (response := exchange.response) is None:
         is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
-        return Outcome(None, report.reason(), is_unsent=is_unsent)
+        return Reply(None, report.reason(), is_unsent=is_unsent)
     status: int = response.status_code
     if response.is_redirect:
         target = urlsplit(response.headers["Location"])
         place = f"{target.scheme}://{target.hostname}" if target.hostname else "another path"
-        return Outcome(status, f"a redirect to {place} would drop the message; correct the channel's url")
+        return Reply(status, f"a redirect to {place} would drop the message; correct the channel's url")
     fields = _json(response)
     reason = ": ".join(dict.fromkeys(_reasons(fields))) or _plain_reason(response)
     if response.ok:
@@ -108,8 +111,8 @@ def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient:
     else:
         fault = Fault.NOT_FOUND if status == 404 else Fault.UNKNOWN
     if status < 300:
-        return Outcome(None, f"the service refused: {reason}" if reason else report.reason(), fault)
-    return Outcome(status, reason or response.reason or "", fault, status == 429, wait=_wait(response, fields))
+        return Reply(None, f"the service refused: {reason}" if reason else report.reason(), fault)
+    return Reply(status, reason or response.reason or "", fault, status == 429, wait=_wait(response, fields))
 
 
 def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
-from sardonyx.service.connectors.webhook.headers import redact
+from sardonyx.service.outgoing import redact
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.system.variables import expand
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from sardonyx.errors import SettingsError
 
-__all__ = ["check_headers", "redact"]
+__all__ = ["check_headers"]
 
 _MOST = 20
 _BYTES = 8192
@@ -35,14 +35,3 @@ def check_headers(headers: Mapping[str, str], url: str) -> None:
         seen.add(key)
     if "authorization" in seen and "@" in urlsplit(url).netloc:
         raise SettingsError("give credentials in the URL or in the header Authorization, not in both")
-
-
-def redact(text: str, secrets: Iterable[str]) -> str:
-    """A text without some secrets.
-
-    >>> redact("bad token s3cret", ["s3cret"])
-    'bad token ***'
-    """
-    for secret in sorted(filter(None, secrets), key=len, reverse=True):
-        text = text.replace(secret, "***")
-    return text

@@ -8,33 +8,39 @@ import hashlib
 import json
 import secrets
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass
-from datetime import datetime, timedelta
-from email.utils import parsedate_to_datetime
+from datetime import timedelta
 from typing import Any
+from urllib.parse import urlsplit
 
 import aiohttp
 from pydantic_core import to_json
 from standardwebhooks import Webhook
 
-from sardonyx.model import in_utc
+from sardonyx.errors import SettingsError
 from sardonyx.service import outgoing
-from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.webhook.headers import redact
+from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.limiter import Limiter
-from sardonyx.service.delivery.log import Entry
+from sardonyx.service.contracts.backoff import retry_after
+from sardonyx.service.contracts.transports import (
+    ChannelSettings,
+    Destination,
+    Outcome,
+    OutgoingMessage,
+    Transport,
+    TransportContext,
+    Verdict,
+)
+from sardonyx.service.settings import WebhookSettings
+from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["REFUSES_CONTENT", "Answer", "Message", "Sender", "new_secret", "retry_after"]
+__all__ = ["AllWebhooks", "WebhookTransport", "new_secret"]
 
 _ANSWER_BYTES = 2048
 _ANSWER_SECONDS = 15.0
-_SLOW = timedelta(seconds=2)
+_SLOW_SECONDS = 2.0
 _TEXT_SECONDS = 1.0
 """The status says all; what follows is only shown to people."""
-REFUSES_CONTENT = {400, 413, 415, 422}
-"""What says that something is wrong with this message, and not with the endpoint."""
 
 
 def new_secret() -> str:
@@ -46,141 +52,134 @@ def new_secret() -> str:
     return "whsec_" + base64.b64encode(secrets.token_bytes(24)).decode()
 
 
-@dataclass(frozen=True, slots=True)
-class Message:
-    """The body of a request, with the name that it keeps when it is sent again."""
+class AllWebhooks(ChannelSettings, frozen=True):
+    """The channel of all endpoints that have a `url`. The service makes it from the setting `webhooks`."""
 
-    message_id: str
-    """The same for the same content."""
-    body: bytes
-    """JSON; for a channel, text."""
-    first: int
-    """The number of the first notification in it."""
-    last: int
-    """The number of the last one."""
-    title: str = ""
-    """For a channel."""
+    webhook: WebhookSettings
 
-    @classmethod
-    def of(cls, entries: Sequence[Entry]) -> Message:
-        """The message with some notifications."""
-        names = [entry.notification.notification_id for entry in entries]
-        name = names[0] if len(names) == 1 else hashlib.blake2b("".join(names).encode(), digest_size=16).hexdigest()
-        moment = to_json(entries[-1].notification.notified_at)
-        data = b",".join(entry.json for entry in entries)
-        body = b'{"type":"notifications","timestamp":' + moment + b',"data":[' + data + b"]}"
-        return cls(name, body, entries[0].number, entries[-1].number)
+    def check_in(self, name: str, service_settings: Any) -> None:  # noqa: ARG002
+        """Raise `SettingsError`: it has no place among the named channels."""
+        raise SettingsError(f"channels.{name}: a webhook needs no channel; give its endpoint a url")
 
-    @classmethod
-    def saying(cls, kind: str, name: str, moment: datetime, place: int = 0) -> Message:
-        """A message without notifications: a `test`, or a `gap` up to some place in the log."""
-        fields = {"type": kind, "timestamp": moment, "data": [], **({"up_to": place} if kind == "gap" else {})}
-        # Dots separate the parts of the signed content.
-        return cls(name.replace(".", "_"), to_json(fields), place, place)
+    def transport(self, name: str, context: TransportContext) -> Transport:  # noqa: ARG002
+        """The transport of all webhooks."""
+        return WebhookTransport(self.webhook, context)
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
-    """What came of a request."""
+class WebhookTransport(Transport):
+    """Posts each message to its endpoint's own URL."""
 
-    status: int | None
-    """The HTTP or SMTP status; None if there was no answer."""
-    text: str
-    """The start of the answer, or why there was none."""
-    started: datetime
-    """When the request was made."""
-    duration: timedelta
-    """How long it took."""
-    wait: timedelta | None = None
-    """How long the endpoint wants to be left alone."""
-    is_channel_fault: bool = False
-    """Whether the operator's channel may be at fault, so that pausing the endpoint would not help."""
+    timeout_seconds = None  # the wait for the limiter must not count
 
-    @property
-    def is_taken(self) -> bool:
-        """Whether the endpoint has the message now."""
-        return self.status is not None and 200 <= self.status < 300
-
-    @property
-    def refuses_content(self) -> bool:
-        """Whether the endpoint works, but not with this message."""
-        return self.status in REFUSES_CONTENT
-
-    @property
-    def is_gone(self) -> bool:
-        """Whether the endpoint says that it does not exist."""
-        return self.status == 410
-
-    def __str__(self) -> str:
-        """Status and text in one line."""
-        return self.text if self.status is None else f"HTTP {self.status} {self.text[:200]}".rstrip()
-
-
-class Sender:
-    """Posts messages to one endpoint, given as its row."""
-
-    batch_bytes: int | None = 256 * 1024
-
-    def __init__(self, client: aiohttp.ClientSession, limiter: Limiter, clock: Clock, endpoint: Any) -> None:
-        self._client = client
-        self._limiter = limiter
-        self._clock = clock
-        self._endpoint = endpoint
-        self._is_slow: bool = endpoint.attempts > 0
+    def __init__(self, settings: WebhookSettings, context: TransportContext) -> None:
+        self._settings, self._clock, self._networks = settings, context.clock, context.settings.allowed_networks
+        self._limiter = Limiter(settings.concurrency)
+        self._client: aiohttp.ClientSession | None = None
         self._timeout = aiohttp.ClientTimeout(total=_ANSWER_SECONDS)
-        self._headers: dict[str, str] = json.loads(endpoint.headers or "{}")
+
+    def check(self, destination: Destination) -> None:
+        """Raise `SettingsError` for an address or a header that is not allowed."""
+        outgoing.check_url(destination.url or "", self._networks)
+        check_headers(destination.headers or {}, destination.url or "")
+
+    def credentials(self, destination: Destination, known: EndpointState | None) -> dict[str, Any]:
+        """The secrets and headers that change. Raises `SettingsError` if headers would move to another host."""
+        values = self._signing(destination.secret, known)
+        if destination.headers is not None:
+            return values | {"headers": json.dumps(dict(destination.headers))}
+        # Otherwise whoever may change the URL could read the values at a server of their own.
+        if known and known.header_names and urlsplit(known.url or "")[:2] != urlsplit(destination.url or "")[:2]:
+            raise SettingsError("headers do not move to another host; give them again, or remove them")
+        return values
+
+    def _signing(self, secret: str | None, known: EndpointState | None) -> dict[str, Any]:
+        if known is None or known.secret is None:
+            return {"secret": secret or new_secret()}
+        if secret in (None, known.secret):
+            return {}
+        days = self._settings.former_secret_days
+        expiry = None if days is None else self._clock.now() + timedelta(days=days)
+        return {"secret": secret, "former_secret": known.secret, "former_secret_expires_at": expiry}
+
+    async def send(self, message: OutgoingMessage) -> Outcome:
+        """Post a message when the limiter allows; the timeout starts then."""
+        row, state = message.endpoint.row, message.endpoint.state
+        if not state:
+            state.update(headers=json.loads(row.headers or "{}"), is_slow=row.attempts > 0)
+        async with self._limiter.slot(row.url, is_slow=state["is_slow"]):
+            began = time.monotonic()
+            status, text, wait = await self._post(message, state["headers"])
+            seconds = time.monotonic() - began
+        state["is_slow"] = status is None or seconds > _SLOW_SECONDS
         # A receiver may quote what it refuses, also without a scheme such as Bearer.
-        self._secrets = [each for value in self._headers.values() for each in (value, *value.split()[-1:]) if each[3:]]
+        hidden = [each for value in state["headers"].values() for each in (value, *value.split()[-1:]) if each[3:]]
+        return Outcome(_verdict(message, status), outgoing.redact(text, hidden), wait, status, "HTTP", seconds=seconds)
 
-    async def compose(self, entries: Sequence[Entry]) -> Message:
-        """The message with all of some notifications."""
-        return Message.of(entries)
-
-    async def saying(self, kind: str, place: int = 0) -> Message:
-        """A `test`, or a `gap` up to some place in the log."""
-        now, name = self._clock.now(), self._endpoint.endpoint_id
-        mark = place if kind == "gap" else f"{now.timestamp():.6f}"
-        return Message.saying(kind, f"{kind}-{name.removeprefix(prefix_in(name))}-{mark}", now, place)
-
-    async def post(self, message: Message) -> Answer:
-        """Send a message when the limiter allows; the timeout starts then. Whatever goes wrong is in the answer."""
-        async with self._limiter.slot(self._endpoint.url, is_slow=self._is_slow):
-            answer = await self._post(self._endpoint.url, message)
-        self._is_slow = answer.status is None or answer.duration > _SLOW
-        return answer
-
-    async def _post(self, url: str, message: Message) -> Answer:
-        moment = self._clock.now()
-        keys, expiry = [self._endpoint.secret], self._endpoint.former_secret_expires_at
-        if self._endpoint.former_secret and (expiry is None or moment < expiry):
-            keys.append(self._endpoint.former_secret)
+    async def _post(
+        self, message: OutgoingMessage, own_headers: dict[str, str]
+    ) -> tuple[int | None, str, timedelta | None]:
+        """The status, the start of the response or why there was none, and the wait that it asks for."""
+        row, moment, name, body = message.endpoint.row, self._clock.now(), _message_id(message), _body(message)
+        keys, expiry = [row.secret], row.former_secret_expires_at
+        if row.former_secret and (expiry is None or moment < expiry):
+            keys.append(row.former_secret)
         headers = {
-            **self._headers,
+            **own_headers,
             "Content-Type": "application/json",
-            "webhook-id": message.message_id,
+            "webhook-id": name,
             "webhook-timestamp": str(int(moment.timestamp())),
-            "webhook-signature": " ".join(Webhook(key).sign(message.message_id, moment, message.body) for key in keys),
+            "webhook-signature": " ".join(Webhook(key).sign(name, moment, body) for key in keys),
         }
-        began = time.monotonic()
-
-        def answer(status: int | None, text: str, wait: timedelta | None = None) -> Answer:
-            # A header may have bytes that are no UTF-8; no database would take the text.
-            said = redact(text, self._secrets).encode("utf-8", "replace").decode().replace("\0", "\ufffd")
-            return Answer(status, said, moment, timedelta(seconds=time.monotonic() - began), wait)
-
+        if self._client is None:
+            self._client = outgoing.client(self._networks)
         try:
             # A redirect could lead anywhere, and change what is sent.
             async with self._client.post(
-                url, data=message.body, headers=headers, allow_redirects=False, timeout=self._timeout
+                row.url, data=body, headers=headers, allow_redirects=False, timeout=self._timeout
             ) as response:
                 start = await _start(response)
                 if 300 <= response.status < 400:
                     start = f"redirects are not followed; it leads to {response.headers.get('Location', 'nowhere')}"
-                return answer(response.status, start, retry_after(response.headers.get("Retry-After"), moment))
+                return response.status, start, retry_after(response.headers.get("Retry-After"), moment)
         except TimeoutError:
-            return answer(None, f"no response within {self._timeout.total:g} s")
+            return None, f"no response within {self._timeout.total:g} s", None
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            return answer(None, outgoing.reason(error))
+            return None, outgoing.reason(error), None
+
+    async def close(self) -> None:
+        """Close all connections."""
+        client, self._client = self._client, None
+        if client is not None:
+            await client.close()
+
+
+def _message_id(message: OutgoingMessage) -> str:
+    """The same for the same content, so that the receiver recognises a retry."""
+    if names := [entry.shown.notification_id for entry in message.notifications]:
+        return names[0] if len(names) == 1 else hashlib.blake2b("".join(names).encode(), digest_size=16).hexdigest()
+    name = message.endpoint.endpoint_id
+    mark = message.up_to if message.kind == "gap" else f"{message.created_at.timestamp():.6f}"
+    # Dots separate the parts of the signed content.
+    return f"{message.kind}-{name.removeprefix(prefix_in(name))}-{mark}".replace(".", "_")
+
+
+def _body(message: OutgoingMessage) -> bytes:
+    data = b",".join(message.records)
+    if not message.notifications:
+        return data
+    moment = to_json(message.notifications[-1].shown.notified_at)
+    return b'{"type":"notifications","timestamp":' + moment + b',"data":[' + data + b"]}"
+
+
+def _verdict(message: OutgoingMessage, status: int | None) -> Verdict:
+    if status is None or status == 429:
+        return "retry"
+    if 200 <= status < 300:
+        return "accepted"
+    if status == 410:
+        return "gone"
+    # A receiver that was written without gaps in mind fails on them with any status.
+    return "refused" if status in outgoing.REFUSES_CONTENT or message.kind == "gap" else "retry"
 
 
 async def _start(response: aiohttp.ClientResponse) -> str:
@@ -194,22 +193,4 @@ async def _start(response: aiohttp.ClientResponse) -> str:
         response.close()
     if len(data) == _ANSWER_BYTES:
         response.close()
-    return data.decode("utf-8", "replace").replace("\0", "\ufffd")
-
-
-def retry_after(value: str | None, now: datetime) -> timedelta | None:
-    """What `Retry-After` asks for: seconds or a date, at most a day.
-
-    >>> retry_after("120", datetime(2026, 5, 1))
-    datetime.timedelta(seconds=120)
-    """
-    if value is None:
-        return None
-    try:
-        if value.strip().replace(".", "", 1).isdecimal():  # Discord gives fractions
-            wait = timedelta(seconds=float(value))
-        else:
-            wait = in_utc(parsedate_to_datetime(value)) - now  # the asctime format names no zone
-    except (ValueError, OverflowError, TypeError):
-        return None
-    return min(max(wait, timedelta()), timedelta(days=1))
+    return data.decode("utf-8", "replace")

@@ -1,0 +1,145 @@
+"""`AppriseTransport`: turns the service's messages into text for people, and sends it through a `Channel`."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Sequence
+
+from sardonyx.errors import SettingsError
+from sardonyx.service.connectors.apprise.channel import Channel, Shipment, is_mail_address
+from sardonyx.service.connectors.apprise.items import item_of
+from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
+from sardonyx.service.connectors.apprise.outcomes import Fault, Reply
+from sardonyx.service.connectors.apprise.settings import AppriseSettings
+from sardonyx.service.contracts.transports import (
+    CONFIRMATION_DAYS,
+    Destination,
+    Endpoint,
+    LogEntry,
+    Outcome,
+    OutgoingMessage,
+    Transport,
+    TransportContext,
+    Verdict,
+)
+from sardonyx.service.delivery.text import inert
+
+__all__ = ["AppriseChannelSettings", "AppriseTransport"]
+
+_COMPOSING = 2
+"""Messages composed at a time; thousands of workers would otherwise fill the thread pool that the database needs."""
+_FIXED = {
+    "test": Item("Test from Sardonyx", "Notifications will arrive here."),
+    "gap": Item(
+        "Notifications were lost", "Some notifications were deleted as too old before they could be delivered."
+    ),
+}
+_ANY_LAYOUT = Layout(1000, 100)
+_SHIPMENTS = 200
+"""Failed messages of one endpoint whose attempts are remembered."""
+_VERDICTS: dict[Fault, Verdict] = {Fault.CONTENT: "refused", Fault.RECIPIENT: "gone"}
+
+
+class AppriseChannelSettings(AppriseSettings, frozen=True):
+    """What the key `url` of a channel selects."""
+
+    def transport(self, name: str, context: TransportContext) -> Transport:
+        """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
+        return AppriseTransport(Channel(name, self), context)
+
+
+class AppriseTransport(Transport):
+    """Sends mail, chat and push messages. Several notifications become one digest, as far as the channel has room."""
+
+    batch_bytes = None
+    timeout_seconds = None  # the channel has its own, which leaves out the wait for a rate limit
+
+    def __init__(self, channel: Channel, context: TransportContext) -> None:
+        self._channel, self._context = channel, context
+        self.takes_recipient = channel.takes_recipient
+        self.confirmations_per_day = channel.settings.confirmations_per_day
+        self._composing = asyncio.Semaphore(_COMPOSING)
+
+    def check(self, destination: Destination) -> None:
+        """As `Channel.check`."""
+        self._channel.check(destination.recipient)
+
+    def needs_confirmation(self, tenant: str | None, recipient: str | None) -> bool:
+        """By default, the mail addresses of tenants do."""
+        if recipient is None:
+            return False
+        return self._channel.settings.confirm_all or (tenant is not None and is_mail_address(recipient))
+
+    async def send(self, message: OutgoingMessage) -> Outcome:
+        """Compose and send one message; tests and confirmation requests do not queue behind notifications."""
+        endpoint, is_urgent = message.endpoint, message.kind in ("test", "confirmation")
+        if is_urgent:
+            title, body, count = await asyncio.to_thread(self._compose, message)
+        else:
+            async with self._composing:
+                title, body, count = await asyncio.to_thread(self._compose, message)
+        headers = {"Auto-Submitted": "auto-generated"}  # RFC 3834: no out-of-office replies
+        if message.kind != "confirmation" and (url := self._unsubscribe_url(endpoint)):
+            headers["List-Unsubscribe"] = f"<{url}>"
+            if url.lower().startswith("https://"):  # RFC 8058 requires it
+                headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
+        name, shipments = "" if is_urgent else _message_id(message, message.notifications[:count]), endpoint.state
+        shipment = shipments.pop(name, None) or (Shipment(name) if name else Shipment())
+
+        channel, now = self._channel, self._context.clock.now()
+        if wait := channel.holds.remaining(endpoint.recipient, now):
+            reason = f"not sent, since the service asked to wait until {now + wait:%Y-%m-%d %H:%M:%S} UTC"
+            reply = Reply(None, reason, is_unsent=True, wait=wait, is_channel_fault=True)
+        else:
+            reply = await channel.send(endpoint.recipient, title, body, headers, is_urgent=is_urgent, shipment=shipment)
+            channel.holds.note(endpoint.recipient, self._context.clock.now(), reply.wait)
+        if not reply.is_accepted:
+            shipments[name] = shipment
+            if len(shipments) > _SHIPMENTS:
+                del shipments[next(iter(shipments))]
+        return Outcome(
+            "accepted" if reply.is_accepted else _VERDICTS.get(reply.fault, "retry"), reply.text, reply.wait,
+            reply.status, "SMTP" if channel.is_smtp else "HTTP", count=count, seconds=reply.seconds, cause=reply.cause,
+            is_channel_fault=reply.is_channel_fault, is_unsent=reply.is_unsent,
+        )  # fmt: skip
+
+    def _unsubscribe_url(self, endpoint: Endpoint) -> str | None:
+        token = endpoint.row.unsubscribe_token
+        return None if token is None else f"{self._context.base_url}/unsubscribe/{token}"
+
+    def _compose(self, message: OutgoingMessage) -> tuple[str, str, int]:
+        """Title, body, and how many notifications they cover."""
+        endpoint = message.endpoint
+        try:
+            layout = self._channel.layout(endpoint.recipient)
+        except SettingsError:
+            layout = _ANY_LAYOUT  # the settings have changed; sending will say so
+        if message.kind == "confirmation":
+            return *_request(message, layout), 0
+        items = [item_of(self._context, endpoint.tenant, entry.shown) for entry in message.notifications]
+        footer = f"Unsubscribe: {url}" if (url := self._unsubscribe_url(endpoint)) else ""
+        return compose(items or [_FIXED[message.kind]], layout, footer)
+
+
+def _message_id(message: OutgoingMessage, sent: Sequence[LogEntry]) -> str:
+    """The same for a retry, also after a restart. A replay gets another, since mailboxes hide a known id."""
+    contents = [f"{each.number} {each.shown.notification_id}" for each in sent] or [message.kind, str(message.up_to)]
+    parts = (message.endpoint.endpoint_id, message.endpoint.row.changed_at.isoformat(), *contents)
+    return hashlib.blake2b("\n".join(parts).encode(), digest_size=16).hexdigest()
+
+
+def _request(message: OutgoingMessage, layout: Layout) -> tuple[str, str]:
+    """The longest wording of a confirmation request that fits. It has no text of the tenant."""
+    tenant, link = message.endpoint.tenant, message.link
+    who = "Somebody" if tenant is None else f"The account {inert(tenant)}"
+    whole = (
+        f"{who} wants to send you notifications. To receive them, open this link within {CONFIRMATION_DAYS} days:\n\n"
+        f"{link}\n\nIf you do not want them, ignore this message."
+    )
+    wordings = [
+        ("Confirm your notifications", whole),
+        ("", f"{who} wants to notify you. To agree, open {link}"),
+        ("", f"Confirm notifications: {link}"),
+    ]
+    return next((each for each in wordings if layout.fits(*each)), wordings[-1])
