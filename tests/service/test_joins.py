@@ -100,7 +100,7 @@ def test_a_document_that_was_not_written_comes_again(tmp_path: Path, monkeypatch
         service.register(Subscription("shipped", SHIPPED, "xscl"))
         await service.publish(order("o1", "A"))
         with monkeypatch.context() as broken:
-            broken.setattr(publishing, "write_letters", fail)
+            broken.setattr(publishing, "let_wait", fail)
             with pytest.raises(OSError, match="the disk is full"):
                 await service.publish(ship("s1", "A"))
         assert (await service.publish(ship("s1", "A"))).subscriptions == ("shipped",)
@@ -116,7 +116,7 @@ def test_the_database_was_away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         service = make(tmp_path)
         service.register(Subscription("shipped", SHIPPED, "xscl"))
         with monkeypatch.context() as broken:
-            broken.setattr(publishing, "write_letters", lambda *_: 1 / 0)
+            broken.setattr(publishing, "let_wait", lambda *_: 1 / 0)
             broken.setattr(service.store, "reading", lambda: 1 / 0)
             with pytest.raises(ZeroDivisionError):
                 await service.publish(order("o1", "A"))

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import logging
+import threading
+from collections import Counter as Tally
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -20,28 +22,33 @@ from sardonyx.store.records import Published
 __all__ = ["Metrics"]
 
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+_UNCOUNTED = 100
+"""Transactions, or documents of one transaction, that are counted without waiting for a scrape."""
+_Outcome = tuple[str | None, bool, str | None, int, str | None]
+"""Of a document: its stream, whether it is a duplicate, the kind of its refusal, its notifications, its warning."""
 _log = logging.getLogger("sardonyx")
 
 
-class Metrics:
+class Metrics(Collector):
     """The metrics of one service, in the format of Prometheus. No label has a value for each subscription."""
 
     def __init__(self, queries: Queries, streams: Iterable[str], broker: Callable[[], Broker], stalls: Stalls) -> None:
         self._streams = set(streams)
+        self._uncounted: deque[tuple[list[_Outcome], float]] = deque()
+        self._counting = threading.Lock()
         self.registry = CollectorRegistry()
+        self.registry.register(self)
         self._state = _State(queries, broker, stalls)
         self.registry.register(self._state)
-        documents = Counter(
+        self._documents = Counter(
             "sardonyx_documents", "Published documents, by outcome.", ["stream", "outcome"], registry=self.registry
         )
-        unrecognised = Counter(
+        self._unrecognised = Counter(
             "sardonyx_documents_unrecognised",
             "Accepted documents that their stream's profile does not recognise.",
             ["stream"],
             registry=self.registry,
         )
-        # Looking up labels costs more than counting.
-        self._documents, self._unrecognised = cache(documents.labels), cache(unrecognised.labels)
         self._notifications = Counter("sardonyx_notifications", "Notifications created.", registry=self.registry)
         self._attempts = Counter(
             "sardonyx_delivery_attempts", "Delivery attempts, by outcome.", ["outcome"], registry=self.registry
@@ -63,17 +70,37 @@ class Metrics:
 
     def published(self, published: Iterable[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
-        self._publishing.observe(seconds)
-        groups: dict[tuple[str, str], list[Published]] = {}
-        for each in published:
-            stream = each.stream if each.stream in self._streams else "other"
-            outcome = "duplicate" if each.is_duplicate else "accepted" if each.refused is None else each.refused.kind
-            groups.setdefault((stream, outcome), []).append(each)
-        for (stream, outcome), group in groups.items():
-            self._documents(stream, outcome).inc(len(group))
-            if outcome == "accepted":
-                self._notifications.inc(sum(len(each.subscriptions) for each in group))
-                self._unrecognised(stream).inc(sum(each.warning is not None for each in group))
+        rows = [
+            (each.stream, each.is_duplicate, each.refused and each.refused.kind, len(each.subscriptions), each.warning)
+            for each in published
+        ]
+        self._uncounted.append((rows, seconds))
+        if len(self._uncounted) >= _UNCOUNTED or len(rows) >= _UNCOUNTED:
+            self._count()
+
+    def _count(self) -> None:
+        """Add the transactions so far to the counters. Many at once cost little more than a single one."""
+        documents, unrecognised, notifications = Tally[tuple[str, str]](), Tally[str](), 0
+        with self._counting:
+            while self._uncounted:
+                rows, seconds = self._uncounted.popleft()
+                self._publishing.observe(seconds)
+                for stream, is_duplicate, refusal, notified, warning in rows:
+                    label = stream if stream in self._streams else "other"
+                    documents[label, "duplicate" if is_duplicate else refusal or "accepted"] += 1
+                    if not (is_duplicate or refusal):
+                        notifications += notified
+                        unrecognised[label] += warning is not None
+            for labels, count in documents.items():
+                self._documents.labels(*labels).inc(count)
+            for label, count in unrecognised.items():
+                self._unrecognised.labels(label).inc(count)
+            self._notifications.inc(notifications)
+
+    def collect(self) -> Iterator[Metric]:
+        """As the registry's first collector, it brings the counters up to date for each scrape."""
+        self._count()
+        return iter(())
 
     def answered(self, answer: Attempt) -> None:
         """Count a request to an endpoint."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any
+from functools import lru_cache
 
 import sqlalchemy as sa
 
@@ -26,6 +26,11 @@ _LARGE_BYTES = 8 * 1024 * 1024
 _STORED = sa.select(tables.document.c.document_id).where(
     tables.document.c.stream == sa.bindparam("stream"),
     tables.document.c.document_id.in_(sa.bindparam("ids", expanding=True)),
+)
+_SAME = sa.select(tables.document.c.number).where(
+    tables.document.c.stream == sa.bindparam("stream"),
+    tables.document.c.document_id == sa.bindparam("id"),
+    tables.document.c.payload == sa.bindparam("payload"),
 )
 _INSERT = (
     "INSERT INTO document (document_id, stream, timestamp, received_at, payload) VALUES {} "
@@ -57,7 +62,7 @@ def refusal(document: Document) -> DeadLetter | None:
             return DeadLetter("invalid_field", message, document_id=document.document_id)
     for what, moment in (("timestamp", document.timestamp), ("arrival", document.arrival)):
         try:
-            _ = None if moment is None else in_utc(moment)
+            _ = None if moment is None or moment.tzinfo is UTC else in_utc(moment)
         except OverflowError:
             message = f"{what} is {moment}; in UTC it must be in the years 1 to 9999"
             return DeadLetter("invalid_field", message, document_id=document.document_id)
@@ -67,7 +72,13 @@ def refusal(document: Document) -> DeadLetter | None:
 def arrived(documents: Sequence[Document]) -> list[Document]:
     """The documents, each with the arrival that it is matched and stored with: its own, or else now."""
     now = datetime.now(UTC)
-    return [each if each.arrival is not None else replace(each, arrival=now) for each in documents]
+    return [each if each.arrival is not None else _with_arrival(each, now) for each in documents]
+
+
+def _with_arrival(document: Document, arrival: datetime) -> Document:
+    if type(document) is Document:  # `replace` takes three times as long
+        return Document(document.document_id, document.payload, document.stream, document.timestamp, arrival=arrival)
+    return replace(document, arrival=arrival)
 
 
 def runs(documents: Sequence[Document]) -> Iterator[list[Document]]:
@@ -106,44 +117,47 @@ def write_documents(
     """Write `arrived` documents; returns by id the numbers of new ones and duplicates, and letters for conflicts."""
     if not documents:
         return {}, {}, []
-    table = tables.document
-    rows: list[dict[str, Any]] = [
-        {
-            "document_id": document.document_id,
-            "stream": document.stream or "",
-            "timestamp": document.timestamp,
-            "received_at": document.arrival,
-            "payload": as_bytes(document.payload),
-        }
-        for document in documents
-    ]
-    if any(len(document.payload or b"") > _LARGE_BYTES for document in documents):
-        connection.info["has_large_parameters"] = True  # for `Database.writing`
-    dialect = connection.dialect
-    if convert := tables.MOMENT.dialect_impl(dialect).bind_processor(dialect):
-        for name in ("timestamp", "received_at"):
-            # Most documents share their arrival.
-            written = {moment: convert(moment) for moment in {row[name] for row in rows}}
-            for row in rows:
-                row[name] = written[row[name]]
+    dialect = connection.dialect.name
     numbers: dict[str, int] = {}
-    for start in range(0, len(rows), _INSERT_ROWS):
-        some = rows[start : start + _INSERT_ROWS]
-        statement = _INSERT.format(", ".join(len(some) * [_ROW[dialect.name]]))
-        values = [value for row in some for value in row.values()]
-        numbers.update(engines.execute(connection, statement, *values).fetchall())
+    arrival, received_at = None, None
+    for start in range(0, len(documents), _INSERT_ROWS):
+        values: list[object] = []
+        for document in documents[start : start + _INSERT_ROWS]:
+            if document.arrival is not arrival:  # most documents share theirs
+                arrival, received_at = document.arrival, _written(document.arrival, dialect)
+            timestamp = document.timestamp and _written(document.timestamp, dialect)
+            payload = as_bytes(document.payload)
+            values += (document.document_id, document.stream or "", timestamp, received_at, payload)
+            if len(payload) > _LARGE_BYTES:
+                connection.info["has_large_parameters"] = True  # for `Database.writing`
+        numbers.update(engines.execute(connection, _insert(dialect, len(values) // 5), *values).fetchall())
     repeated, differing = {}, []
-    for row in rows:
-        if row["document_id"] not in numbers:
-            same = (table.c.stream == row["stream"]) & (table.c.document_id == row["document_id"])
-            name = str(row["document_id"])
-            asked = sa.select(table.c.number).where(same, table.c.payload == sa.bindparam("payload"))
-            if number := connection.scalar(asked, {"payload": row["payload"]}):
+    for document in documents:
+        if (name := document.document_id) not in numbers:
+            known = {"stream": document.stream or "", "id": name, "payload": as_bytes(document.payload)}
+            if number := connection.scalar(_SAME, known):
                 repeated[name] = number
             else:
                 message = f"the store has another document {name!r} in this stream; this one was not stored"
                 differing.append(DeadLetter("document_differs", message, document_id=name))
     return numbers, repeated, differing
+
+
+@lru_cache(16)
+def _insert(dialect: str, rows: int) -> str:
+    return _INSERT.format(", ".join(rows * [_ROW[dialect]]))
+
+
+def _written(moment: datetime | None, dialect: str) -> datetime | str | None:
+    """A moment as `tables.MOMENT` gives it to the driver.
+
+    >>> _written(datetime.fromisoformat("0987-05-01T12:00:00+02:00"), "sqlite")
+    '0987-05-01 10:00:00.000000'
+    """
+    if moment is None:
+        return None
+    moment = moment if moment.tzinfo is UTC else in_utc(moment)
+    return datetime.isoformat(moment, " ", "microseconds")[:26] if dialect == "sqlite" else moment
 
 
 def write_letters(connection: sa.Connection, letters: Sequence[tuple[int | None, DeadLetter]]) -> None:

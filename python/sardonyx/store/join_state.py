@@ -26,7 +26,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.tenants import Registration
 
-__all__ = ["AddJoins", "JoinMemory"]
+__all__ = ["AddJoins", "JoinMemory", "spans"]
 
 AddJoins = Callable[[str, Sequence[Registration]], object]
 """Adds joins to those of an owner whose state is being rebuilt."""
@@ -209,7 +209,7 @@ class JoinMemory(ABC):
         arrived = reception.receive(documents, datetime.now(UTC))
         for owner, positions in self._route(documents).items():
             if owner in after and (broker := self._broker_of(owner)) is not None:
-                for start, end in _spans([at for at in positions if stored[at][0] > after[owner]]):
+                for start, end in spans([at for at in positions if stored[at][0] > after[owner]]):
                     joined = broker._session.join(broker.index, arrived.slice(start, end), threads=self._threads)
                     self._unsaved.add(owner)
                     if any(letter.kind == "state_limit" for letter in joined.dead_letters):
@@ -260,10 +260,10 @@ def _needs(broker: Broker, joins: Sequence[Registration]) -> Iterator[tuple[str,
         yield name, None if reads_any else reads, max(since, by_id[name].changed_at.timestamp())
 
 
-def _spans(positions: Sequence[int]) -> Iterator[tuple[int, int]]:
+def spans(positions: Sequence[int]) -> Iterator[tuple[int, int]]:
     """The start and the end of each run of consecutive positions.
 
-    >>> list(_spans([0, 1, 2, 5, 7, 8]))
+    >>> list(spans([0, 1, 2, 5, 7, 8]))
     [(0, 3), (5, 6), (7, 9)]
     """
     for _, run in groupby(enumerate(positions), lambda each: each[1] - each[0]):

@@ -16,6 +16,8 @@ _FEW = 32
 """So many documents are matched faster one by one than as a batch."""
 _CAREFUL_CALLS = 100
 """After a subscription failed, so many calls use a batch: one by one, each failure would be evaluated twice."""
+_ROW_SIZE = 100
+"""What a notification or dead letter counts in `Matches.size`, apart from its text."""
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document and the subscriptions that it satisfies, names those to notify."""
@@ -35,6 +37,8 @@ class Matches:
     derived: Sequence[Document] = ()
     earlier: set[str] = field(default_factory=set)
     """Ids of joins' notifications whose `document_id` names an earlier document, even if a new one has it too."""
+    postponed: int = 0
+    """So many of the last documents are not matched yet, because the results of the others must be written first."""
 
     @classmethod
     def of(cls, report: PublishReport) -> Matches:
@@ -57,6 +61,17 @@ class Matches:
                 streams[each.document_id],
             ):
                 self.earlier.add(each.notification_id)
+
+    def size(self) -> int:
+        """Roughly the characters that they hold."""
+        size = _ROW_SIZE * (sum(map(len, self.ids.values())) + len(self.notifications))
+        for results in self.results.values():
+            size += sum(map(len, results.values()))
+        if self.notifications or self.letters or self.derived:
+            size += sum(len(each.result or "") for each in self.notifications)
+            size += sum(_ROW_SIZE + len(each.message) for each in self.letters)
+            size += sum(len(each.payload or "") for each in self.derived)
+        return size
 
     def extend(self, other: Matches) -> None:
         """Add the matches of other documents, or the complete notifications of other subscriptions."""
@@ -87,20 +102,28 @@ class BrokerMatcher:
         if broker.index.view().joins:
             return Matches.of(broker.publish_many(documents, shares=shares))
         found = Matches()
-        for document in documents if len(documents) <= _FEW and not self._careful_calls else ():
+        rest: list[Document] = []
+        if len(documents) > _FEW or self._careful_calls:
+            documents, rest = (), list(documents)
+        for document in documents:
+            ids: list[str] = []
+            results: dict[str, str] = {}
             try:
-                pairs = broker.results(document, shares=shares)
+                for name, result in broker.results(document, shares=shares):
+                    ids.append(name)
+                    if result is not None:
+                        results[name] = result
             except LimitError as error:  # too costly to parse again
                 release_memory()
-                found.ids[document.document_id], found.results[document.document_id] = [], {}
                 found.letters = [*found.letters, DeadLetter.of(error)]
             except SardonyxError:
-                continue  # a batch reports errors by subscription
-            else:
-                found.ids[document.document_id] = [name for name, _ in pairs]
-                found.results[document.document_id] = {name: result for name, result in pairs if result is not None}
-        if rest := [document for document in documents if document.document_id not in found.ids]:
+                rest.append(document)  # a batch reports errors by subscription
+                continue
+            found.ids[document.document_id], found.results[document.document_id] = ids, results
+        if rest:
             found.extend(Matches.of_batch(broker, rest, shares))
-        is_failing = any(letter.subscription_id is not None for letter in found.letters)
-        self._careful_calls = _CAREFUL_CALLS if is_failing else max(self._careful_calls - 1, 0)
+        if found.letters and any(letter.subscription_id is not None for letter in found.letters):
+            self._careful_calls = _CAREFUL_CALLS
+        elif self._careful_calls:
+            self._careful_calls -= 1
         return found

@@ -12,13 +12,14 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from functools import cache
 from typing import Any, NamedTuple, TypeAlias
 
 import sqlalchemy as sa
 
 from sardonyx.store import tables
 from sardonyx.store.db import engines
-from sardonyx.store.db.database import Database, has_extras, may_drain
+from sardonyx.store.db.database import Database, has_extras
 
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
@@ -47,6 +48,14 @@ SELECT (value ->> 0)::bigint, value ->> 1, value ->> 2, value ->> 3, value ->> 4
 FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER BY place
 """,
 }
+_INSERT_ONE = """
+INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
+VALUES (?, ?, ?, ?, ?, (
+    SELECT endpoint FROM subscription INDEXED BY subscription_delivered
+    WHERE subscription_id = ? AND endpoint IS NOT NULL
+))
+"""
+"""For SQLite, where writing and reading the JSON of a single row would cost more than inserting it."""
 
 _TEXT_CHARACTERS = 4_000_000
 """So much is written in one statement, which is copied several times; JSON may need twelve bytes for each."""
@@ -94,9 +103,16 @@ class Backlog(NamedTuple):
     @classmethod
     def read(cls, connection: sa.Connection) -> Backlog:
         """Ask the database, in one statement. What this role may not write to the log does not count."""
-        queues = (tables.notification_batch, tables.held_notification)
-        tests = (f"EXISTS (SELECT 1 FROM {each.name})" if may_drain(connection, each) else "false" for each in queues)
-        return cls(*engines.execute(connection, _BACKLOG.format(*tests)).fetchone())
+        options = connection.get_execution_options()
+        return cls._make(engines.execute(connection, _backlog(options["drains"], options["has_extras"])).fetchone())
+
+
+@cache
+def _backlog(drains: frozenset[str], has_held: bool) -> str:
+    """The statement of `Backlog.read` for a role that may drain some tables."""
+    batches, held = tables.notification_batch.name, tables.held_notification.name
+    queues = {batches: batches in drains, held: has_held and held in drains}
+    return _BACKLOG.format(*(f"EXISTS (SELECT 1 FROM {name})" if may else "false" for name, may in queues.items()))
 
 
 def append(connection: sa.Connection, backlog: Backlog, rows: Sequence[Row], fan_outs: Sequence[FanOut]) -> None:
@@ -157,6 +173,9 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
 
 def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     """Write rows, each for its subscription's current endpoint."""
+    if len(rows) == 1 and connection.dialect.name == "sqlite":
+        engines.execute(connection, _INSERT_ONE, *rows[0], rows[0][2])
+        return
     for part in _parts(rows):
         engines.execute(connection, _INSERT_NOTIFICATIONS[connection.dialect.name], json.dumps(part))
 

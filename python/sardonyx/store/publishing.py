@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
 import sqlalchemy as sa
 
@@ -12,9 +11,8 @@ from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.store import notifications, tables
 from sardonyx.store.contents import Allowance, share_results, write_derived
-from sardonyx.store.db.database import Database
-from sardonyx.store.documents import arrived, quarantine, refusal, write_documents, write_letters
-from sardonyx.store.matching import Matches, Select
+from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
+from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import let_wait
@@ -36,8 +34,7 @@ _UNREADABLE = {
 _ByCause = dict[str | None, list[Notification]]
 
 
-@dataclass(frozen=True, slots=True)
-class PublishPolicy:
+class PublishPolicy(NamedTuple):
     """Where the callers of the transaction differ."""
 
     quarantines: bool = False
@@ -45,73 +42,94 @@ class PublishPolicy:
     Otherwise a malformed document is stored like any other."""
     answers_duplicates: bool = False
     """Whether the recipients of a duplicate are looked up."""
-    select: Select = lambda _document, ids: ids
-    """Called once for each new document. Ids that it adds get a notification without a result."""
+    select: Select | None = None
+    """Called once for each new document; without it all that match are notified. Ids that it adds get a
+    notification without a result."""
     result_copies_bytes: int | None = None
     """Past this size of their copies, the equal results of a document are stored once."""
     document_bytes: int | None = None
     """A larger document is refused before it is written, which would take several copies of it."""
     allowance: Allowance | None = None
     """Decides what is written for each owner, and shares results in place of `result_copies_bytes`."""
-    at_a_time: Callable[[], int] | None = None
-    """How many documents to match next; what they cause is written before further ones are matched."""
 
 
-@contextmanager
-def transaction(database: Database, policy: PublishPolicy, version: int, generation: int = 0) -> Iterator[Transaction]:
-    """Commits what is published in it, or nothing. The subscriptions that match are at least of this `version`."""
-    with database.writing(publishes=True) as connection:
-        yield Transaction(connection, policy, version, generation)
+class Transaction(NamedTuple):
+    """Publishes on a connection of `Database.writing(publishes=True)`, for one thread.
 
-
-@dataclass(frozen=True, slots=True)
-class Transaction:
-    """An open publish transaction, for one thread."""
+    The subscriptions that match are at least of this `version`.
+    """
 
     connection: sa.Connection
     policy: PublishPolicy
     version: int
-    generation: int
+    generation: int = 0
 
-    def publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
-        """Publish documents with distinct ids (see `documents.runs`); `match` gets those that are new."""
-        run, published = arrived(run), list[Published]()
-        while (start := len(published)) < len(run):
-            count = len(run) if self.policy.at_a_time is None else self.policy.at_a_time()
-            published += self._publish(run[start : start + count], match)
-        return published
+    def publish(self, run: Sequence[Document], match: Matcher) -> list[Published]:
+        """Publish documents that have `arrived` and have distinct ids (see `documents.runs`).
 
-    def _publish(self, run: Sequence[Document], match: Callable[[Sequence[Document]], Matches]) -> list[Published]:
+        `match` gets those that are new. It is called again for any that it has `postponed`.
+        """
+        refused: dict[str, DeadLetter] = {}
+        storable = []
+        for document in run:
+            if (letter := self._refusal(document)) is None:
+                storable.append(document)
+            else:
+                refused[document.document_id] = letter
+        numbers, duplicates, conflicts = write_documents(self.connection, storable)
+        for letter in conflicts:
+            refused[str(letter.document_id)] = letter
+        new = storable if len(numbers) == len(storable) else [each for each in storable if each.document_id in numbers]
+        published: dict[str, Published] = {}
+        while True:
+            matches = match(new)
+            count = len(new) - matches.postponed
+            own = numbers if count == len(numbers) else {it.document_id: numbers[it.document_id] for it in new[:count]}
+            self._record(new[:count], own, matches, published, refused)
+            if not (new := new[count:]):
+                break
+            del matches  # before the next ones are made
+        if len(published) == len(run):
+            return list(published.values())
+        return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in run]
+
+    def _record(
+        self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],
+        refused: dict[str, DeadLetter],
+    ) -> None:  # fmt: skip
+        """Write what some new documents have caused, and add each document to `published` or to `refused`."""
         connection, allowance = self.connection, self.policy.allowance
-        refused = {each.document_id: letter for each in run if (letter := self._refusal(each)) is not None}
-        storable = [each for each in run if each.document_id not in refused]
-        numbers, duplicates, conflicts = write_documents(connection, storable)
-        refused.update((str(letter.document_id), letter) for letter in conflicts)
-        matches = match([each for each in run if each.document_id in numbers])
-        if self.policy.quarantines:
-            refused.update(self._withdraw_unreadable(numbers, matches))
-        letters = [each for each in matches.letters if each.document_id not in refused]
-        letters = letters if allowance is None else allowance.admit_letters(connection, letters)
-        backlog, new = Backlog.read(connection), [each for each in run if each.document_id in numbers]
+        letters: list[DeadLetter] = []
+        if matches.letters:
+            if self.policy.quarantines:
+                refused.update(self._withdraw_unreadable(numbers, matches))
+                new = [each for each in new if each.document_id in numbers]
+            letters = [each for each in matches.letters if each.document_id not in refused]
+            letters = letters if allowance is None else allowance.admit_letters(connection, letters)
+        backlog = Backlog.read(connection)
         notified = self._notify(new, numbers, matches, backlog, letters)
         undecided: dict[str, list[DeadLetter]] = {}
-        for letter in letters:
-            undecided.setdefault(letter.document_id or "", []).append(letter)
-        write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
+        if letters:
+            for letter in letters:
+                undecided.setdefault(letter.document_id or "", []).append(letter)
+            write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
         let_wait(connection, numbers.values(), self.version, backlog.shortest_delay)
-
-        def answer(document: Document) -> Published:
+        for document in new:
             name = document.document_id
-            about = (name, document.stream, self.generation)
-            if name in numbers:
-                return Published(*about, numbers[name], notified[name], undecided=tuple(undecided.get(name, ())))
-            if name in refused:
-                return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
-            is_wanted = self.policy.answers_duplicates
-            ids = notifications.recipients(connection, duplicates[name], with_held=False) if is_wanted else ()
-            return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
+            about = (name, document.stream, self.generation, numbers[name], notified[name])
+            published[name] = Published(*about, undecided=tuple(undecided.get(name, ())))
 
-        return list(map(answer, run))
+    def _not_new(
+        self, document: Document, refused: Mapping[str, DeadLetter], duplicates: Mapping[str, int]
+    ) -> Published:
+        """The answer for a document that is refused or a duplicate."""
+        name = document.document_id
+        about = (name, document.stream, self.generation)
+        if name in refused:
+            return Published(*about, refused=refused[name], dead_letter=self._refuse(document, refused[name]))
+        is_wanted = self.policy.answers_duplicates
+        ids = notifications.recipients(self.connection, duplicates[name], with_held=False) if is_wanted else ()
+        return Published(*about, duplicates[name], tuple(ids), is_duplicate=True)
 
     def _refusal(self, document: Document) -> DeadLetter | None:
         size, limit = len(document.payload or b""), self.policy.document_bytes
@@ -143,56 +161,42 @@ class Transaction:
 
         Those that the allowance refuses are added to `letters`.
         """
-        caused = _by_cause(found.notifications, numbers)
-        notified: dict[str, tuple[str, ...]] = {}
+        caused = _by_cause(found.notifications, numbers) if found.notifications else {}
+        select, notified = self.policy.select, {}
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
-
-        def number_of(each: Notification) -> int | None:
-            return None if each.notification_id in found.earlier else numbers.get(each.document_id)
-
-        def admitted(stream: str | None, own: list[Row]) -> list[Row]:
-            if self.policy.allowance is None:
-                return share_results(self.connection, own, self.policy.result_copies_bytes)
-            own, refused = self.policy.allowance.admit(self.connection, stream, own)
-            letters.extend(refused)
-            return own
-
-        def add(own: list[Row]) -> None:
-            for earlier in fan_outs:
-                rows.extend(earlier.rows())
-            fan_outs.clear()
-            rows.extend(own)
-
         for document in new:
             name, number = document.document_id, numbers[document.document_id]
-            complete, results = caused.get(name, []), found.results.get(name, {})
-            covered = [each.subscription_id for each in complete if number_of(each) == number]
-            plain = found.ids.get(name, ())
-            matched = [*covered, *plain] if covered else plain
-            ids = self.policy.select(document, matched)
-            if ids is matched:
-                ids = plain
-            elif covered:
-                chosen, has_row = set(ids), set(covered)
-                complete = [each for each in complete if number_of(each) != number or each.subscription_id in chosen]
-                ids = [each for each in ids if each not in has_row]
+            ids, results = found.ids.get(name, ()), found.results.get(name)
+            complete = _rows(caused[name], numbers, found.earlier) if name in caused else []
+            if select is not None:
+                complete, ids = _selected(select, document, number, complete, ids)
             if complete or results:
-                own = _rows(complete, number_of) + [(number, name, each, results.get(each), None) for each in ids]
-                add(own := admitted(document.stream, own))
+                complete += [(number, name, each, results.get(each) if results else None, None) for each in ids]
+                own = self._admitted(document.stream, complete, letters)
+                _add(own, rows, fan_outs)
                 notified[name] = tuple(row[2] for row in own)
                 continue
-            if self.policy.allowance is not None:
-                ids = [row[2] for row in admitted(document.stream, FanOut(number, name, ids).rows())]
+            if ids and self.policy.allowance is not None:
+                ids = [row[2] for row in self._admitted(document.stream, FanOut(number, name, ids).rows(), letters)]
             notified[name] = tuple(ids)
             if ids:
                 fan_outs.append(FanOut(number, name, ids))
         if None in caused:
-            add(own := admitted(None, _rows(caused[None], number_of)))
+            own = self._admitted(None, _rows(caused[None], numbers, found.earlier), letters)
+            _add(own, rows, fan_outs)
             told = {row[1] for row in own}
             self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers)
-        notifications.append(self.connection, backlog, rows, fan_outs)
+        if rows or fan_outs:
+            notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
+
+    def _admitted(self, stream: str | None, rows: list[Row], letters: list[DeadLetter]) -> list[Row]:
+        if self.policy.allowance is None:
+            return share_results(self.connection, rows, self.policy.result_copies_bytes)
+        rows, refused = self.policy.allowance.admit(self.connection, stream, rows)
+        letters += refused
+        return rows
 
     def _keep_derived(self, derived: Sequence[Document], caused: _ByCause, numbers: Mapping[str, int]) -> None:
         if numbers:
@@ -214,7 +218,33 @@ def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> _ByC
     return caused
 
 
-def _rows(found: Sequence[Notification], number_of: Callable[[Notification], int | None]) -> list[Row]:
+def _rows(found: Sequence[Notification], numbers: Mapping[str, int], earlier: Collection[str]) -> list[Row]:
     return [
-        (number_of(each), each.document_id, each.subscription_id, each.result, each.notification_id) for each in found
-    ]
+        (
+            None if each.notification_id in earlier else numbers.get(each.document_id),
+            each.document_id, each.subscription_id, each.result, each.notification_id,
+        )
+        for each in found
+    ]  # fmt: skip
+
+
+def _selected(
+    select: Select, document: Document, number: int, complete: list[Row], plain: Sequence[str]
+) -> tuple[list[Row], Sequence[str]]:
+    """What remains of the rows that a document has caused, and the ids of its other recipients."""
+    covered = [row[2] for row in complete if row[0] == number] if complete else ()
+    if not covered:
+        return complete, select(document, plain)
+    matched = [*covered, *plain]
+    if (ids := select(document, matched)) is matched:
+        return complete, plain
+    chosen, has_row = set(ids), set(covered)
+    return [row for row in complete if row[0] != number or row[2] in chosen], [it for it in ids if it not in has_row]
+
+
+def _add(own: list[Row], rows: list[Row], fan_outs: list[FanOut]) -> None:
+    """Add rows behind the fan-outs so far, which can then not be queued any more."""
+    for earlier in fan_outs:
+        rows += earlier.rows()
+    fan_outs.clear()
+    rows += own

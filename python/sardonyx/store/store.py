@@ -29,7 +29,7 @@ from sardonyx.store.db.catalog import Catalog
 from sardonyx.store.db.database import Database, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
-from sardonyx.store.publishing import PublishPolicy, transaction
+from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.reference_data.lookups import Declared, Lookups
@@ -217,7 +217,8 @@ class Store(Database):
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
         repetitions = 0
-        with transaction(self, PublishPolicy(), version) as publishing:
+        with self.writing(publishes=True) as connection:
+            publishing = Transaction(connection, PublishPolicy(), version)
             for run, found in matched:
                 answers = publishing.publish(run, found.narrow)
                 refused = [each.refused for each in answers if each.refused is not None]

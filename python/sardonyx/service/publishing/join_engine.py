@@ -12,7 +12,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.joins.session import Arrived, sharing
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.store.matching import Matches
@@ -118,7 +118,3 @@ class JoinEngine:
             letters += (each for each in report.dead_letters(names) if each.subscription_id is not None)
         derived = [replace(each, stream=f"{self.owner.scope.prefix}{each.stream}") for each in joined.derived]
         return Matches(notifications=notifications, letters=letters, derived=derived)
-
-    def mark_earlier(self, matches: Matches, documents: Sequence[Document]) -> None:
-        """`Matches.mark_earlier`, given all new documents that it has had."""
-        matches.mark_earlier(self.broker, documents)

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import time
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from contextlib import suppress
 from functools import partial
+from itertools import accumulate
+from typing import NamedTuple
 
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
@@ -31,11 +33,12 @@ from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.matching import Matches
+from sardonyx.store.matching import Matches, Select
 from sardonyx.store.operator_joins import OperatorJoins
-from sardonyx.store.publishing import PublishPolicy, transaction
+from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.records import Published
 from sardonyx.store.waiting import is_overtaken
+from sardonyx.system.serial_thread import SerialThread
 
 __all__ = ["BusyError", "OnCommit", "Publisher"]
 
@@ -46,13 +49,18 @@ _GROUP_DOCUMENTS = 500
 _FEW_DOCUMENTS = 32
 _GROUP_BYTES = 32 * 1024 * 1024
 _WAITING_BYTES = 256 * 1024 * 1024
+_UNWRITTEN_SIZE = 2 * 1024 * 1024
+"""With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
+_JOINED_BYTES = 1024 * 1024
+"""Payloads that are converted together for tenants' joins."""
 
 
-@dataclass(slots=True)
-class _Request:
+class _Request(NamedTuple):
     documents: Sequence[Document]
-    also: Mapping[str, Sequence[str]]
+    also: Mapping[str, Sequence[str]] | None
+    size: int
     answer: asyncio.Future[list[Published]]
+    is_retry: bool = False
 
 
 class BusyError(Exception):
@@ -77,10 +85,11 @@ class Publisher:
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
         self._on_commit = on_commit
-        self._thread = ThreadPoolExecutor(1, "sardonyx-publishing")
+        self._thread = SerialThread("sardonyx-publishing")
         self._waiting: deque[_Request] = deque()
         self._waiting_bytes = 0
-        self._writer: asyncio.Task[None] | None = None
+        self._writing_for: asyncio.AbstractEventLoop | None = None
+        """The event loop that hands the thread one group after the other, until nothing waits."""
 
     async def publish(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
@@ -92,129 +101,114 @@ class Publisher:
         """
         if self._waiting_bytes > _WAITING_BYTES:
             raise BusyError(f"documents of {self._waiting_bytes:,} bytes wait to be written")
-        request = _Request(documents, also or {}, asyncio.get_running_loop().create_future())
-        self._waiting.append(request)
-        self._waiting_bytes += _size(documents)
-        if self._writer is None:
-            self._writer = asyncio.create_task(self._write_all())
-        return await request.answer
+        loop, size = asyncio.get_running_loop(), 0
+        for document in documents:
+            size += len(document.payload or b"")
+        answer = loop.create_future()
+        self._waiting.append(_Request(documents, also, size, answer))
+        self._waiting_bytes += size
+        if not self._is_writing():
+            self._writing_for = loop
+            loop.call_soon(self._write_next, loop)  # requests that came together share the first group
+        return await answer
+
+    def _is_writing(self) -> bool:
+        return self._writing_for is not None and not self._writing_for.is_closed()
 
     def between(self, work: Callable[[], None]) -> None:
         """Do something while nothing is published, and wait for it."""
-        self._thread.submit(work).result()
+        self._thread.call(work)
 
     async def close(self) -> None:
         """Wait until everything is written that was given."""
-        if self._writer is not None:
-            await self._writer
+        while self._is_writing():
+            await asyncio.to_thread(self.between, lambda: None)
         await asyncio.to_thread(self.between, self._joins.save)
         # Without the claim, its state may lack what the active service has published.
         if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
             for prefixes in self._tenant_joins.unsaved():
                 await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
-        self._thread.shutdown()
+        self._thread.close()
 
-    async def _write_all(self) -> None:
-        try:
-            while self._waiting:
-                await self._answer(self._next_group())
-        finally:
-            self._writer = None
-
-    def _next_group(self) -> list[_Request]:
-        group: list[_Request] = []
-        documents = size = 0
-        while self._waiting and (not group or (documents < _GROUP_DOCUMENTS and size < _GROUP_BYTES)):
-            request = self._waiting.popleft()
-            group.append(request)
-            documents += len(request.documents)
-            size += _size(request.documents)
-        self._waiting_bytes -= size
-        return group
-
-    async def _answer(self, group: list[_Request], may_retry: bool = True) -> None:
-        try:
-            committed, seconds = await asyncio.wrap_future(self._thread.submit(self._write, group))
-        except Exception as error:  # noqa: BLE001  whoever asked gets it
-            for request in group:
-                # One request must not fail the others. After a lost connection, what was committed is a duplicate.
-                if may_retry and (len(group) > 1 or is_disconnect(error)):
-                    await self._answer([request], may_retry=False)
-                elif not request.answer.done():
-                    request.answer.set_exception(error)
+    def _write_next(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Hand the next group to the thread. A request that is retried makes a group of its own."""
+        if not self._waiting:
+            self._writing_for = None
             return
-        self._on_commit(committed, seconds)
-        published = iter(committed)
-        for request in group:
-            own = [next(published) for _ in request.documents]
-            if not request.answer.done():
-                request.answer.set_result(own)
+        group = [first := self._waiting.popleft()]
+        documents, size = len(first.documents), first.size
+        while self._waiting and not first.is_retry and documents < _GROUP_DOCUMENTS and size < _GROUP_BYTES:
+            group.append(request := self._waiting.popleft())
+            documents += len(request.documents)
+            size += request.size
+        self._waiting_bytes -= size
+        try:
+            self._thread.post(partial(self._write_for, loop, group))
+        except RuntimeError as error:  # closed
+            loop.call_soon(self._fail, loop, group, error)
 
-    def _match(self, documents: Sequence[Document]) -> Matches:
-        # A tenant's notices must not move the watermark of the operator's joins.
-        tenants = self._tenants
-        private = {stream for stream in {each.stream for each in documents} if tenants.owner_of(stream).tenant_id}
-        matches = self._fair([each for each in documents if each.stream not in private] if private else documents)
-        if private:
-            matches.extend(self._fair_notices([each for each in documents if each.stream in private]))
-        if matches.notifications:
-            matches.mark_earlier(self._population.broker, documents)
-        if self._with_lookups:
-            self._with_lookups.add_to(matches, documents, self._store.notification_ids, self._fair_lookups)
-        if self._tenant_joins.is_used:
-            matches.extend(self._tenant_joins.publish(documents, self._suspender.withhold))
-        return matches
-
-    def _at_a_time(self) -> int:
-        """So few documents that a tenant's results for them fit into memory until they are charged and written.
-
-        Each document may have one share of `output_bytes`, and Python may take four bytes for each.
-        """
-        if self._tenant_joins.is_used or self._fair.has_transformations:
-            return max(1, min(self._fair.shares // 3, _FEW_DOCUMENTS))
-        return _GROUP_DOCUMENTS
-
-    def _withhold(self, due: dict[str, str]) -> None:
-        self._suspender.withhold(due)
-        self._with_lookups.withhold(due)
-
-    def _write(self, group: Sequence[_Request]) -> tuple[list[Published], float]:
+    def _write_for(self, loop: asyncio.AbstractEventLoop, group: list[_Request]) -> None:
         started = time.perf_counter()
-        population = self._population
-        documents = arrived([document for request in group for document in request.documents])
-        batch = Batch(documents, population.profile)
-        also = {name: names for request in group for name, names in request.also.items()}
+        with suppress(RuntimeError):  # the loop is closed, so nobody waits for an answer
+            try:
+                published = self._write(group)
+            except BaseException as error:  # noqa: BLE001  whoever asked gets it
+                loop.call_soon_threadsafe(self._fail, loop, group, error)
+            else:
+                loop.call_soon_threadsafe(self._answer, loop, group, published, time.perf_counter() - started)
 
-        def select(document: Document, matched: Sequence[str]) -> Sequence[str]:
-            ids = choose(document, matched)
-            extra = [name for name in also.get(document.document_id, ()) if name not in ids]
-            return [*ids, *extra] if extra else ids
+    def _answer(
+        self, loop: asyncio.AbstractEventLoop, group: list[_Request], published: list[Published], seconds: float
+    ) -> None:
+        self._write_next(loop)
+        end = 0
+        for request in group:
+            start, end = end, end + len(request.documents)
+            if not request.answer.done():
+                request.answer.set_result(published[start:end])
+        self._on_commit(published, seconds)
 
-        index = self._population.index
-        tenants = self._tenants
+    def _fail(self, loop: asyncio.AbstractEventLoop, group: list[_Request], error: BaseException) -> None:
+        for request in reversed(group):
+            # One request must not fail the others. After a lost connection, what was committed is a duplicate.
+            if not request.is_retry and (len(group) > 1 or is_disconnect(error)):
+                self._waiting.appendleft(request._replace(is_retry=True))
+                self._waiting_bytes += request.size
+            elif not request.answer.done():
+                request.answer.set_exception(error)
+        self._write_next(loop)
+
+    def _write(self, group: Sequence[_Request]) -> list[Published]:
+        population, tenants, index = self._population, self._tenants, self._population.index
+        documents: list[Document] = []
+        also: dict[str, Sequence[str]] = {}
+        for request in group:
+            documents += request.documents
+            also |= request.also or {}
+        batch = Batch(arrived(documents), population.profile)
         quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
-        policy = PublishPolicy(
-            quarantines=True,
-            answers_duplicates=True,
-            select=select,
-            result_copies_bytes=self._copies_bytes,
-            document_bytes=population.broker.settings.limits.document_bytes,
-            allowance=quota,
-            at_a_time=self._at_a_time if tenants else None,
-        )
-        version = index.version
+        version, broker = index.version, index.broker
         if version != self._caught_up and is_overtaken(self._store):
             self._delayed.catch_up()
         self._caught_up = version
         self._joins.repair()
         self._tenant_joins.repair()
         try:
-            with transaction(self._store, policy, version, index.broker.generation) as publishing:
-                references = References(population.streams, Lookup(publishing))
+            with self._store.writing(publishes=True) as connection:
+                references = References(population.streams, Lookup(connection))
                 recipients = Recipients(references, population.areas, self._parts)
-                choose = self._tenants.confined(recipients.select)
-                published = batch.publish(publishing, self._match, references, recipients)
-                self._suspender.write(publishing.connection)
+                select = recipients.select if quota is None else tenants.confined(recipients.select)
+                policy = PublishPolicy(
+                    quarantines=True,
+                    answers_duplicates=True,
+                    select=partial(_select_also, select, also) if also else select,
+                    result_copies_bytes=self._copies_bytes,
+                    document_bytes=broker.settings.limits.document_bytes,
+                    allowance=quota,
+                )
+                transaction = Transaction(connection, policy, version, broker.generation)
+                published = batch.publish(transaction, self._match, references, recipients)
+                self._suspender.write(connection)
         except BaseException:
             if quota is not None:
                 quota.refund()
@@ -226,8 +220,61 @@ class Publisher:
         if self._suspender.committed():
             self._notices.has_suspensions = True
             self._with_lookups.release()
-        return published, time.perf_counter() - started
+        return published
+
+    def _match(self, documents: Sequence[Document]) -> Matches:
+        if self._tenants:
+            count, matches, joined = self._match_some(documents)
+            matches.postponed, documents = len(documents) - count, documents[:count]
+        else:
+            matches, joined = self._fair(documents), None
+        if matches.notifications:
+            matches.mark_earlier(self._population.broker, documents)
+        if self._with_lookups:
+            self._with_lookups.add_to(matches, documents, self._store.notification_ids, self._fair_lookups)
+        if joined is not None:
+            matches.extend(joined)
+        return matches
+
+    def _match_some(self, documents: Sequence[Document]) -> tuple[int, Matches, Matches]:
+        """Match the first documents; returns how many, what the shared index finds, and what tenants' joins find.
+
+        A tenant's results must fit into memory until they are charged and written. Each document may have one share of
+        `output_bytes`, and Python may take four bytes for each. So where there can be results, only a few documents are
+        matched at a time, and matching stops once the results that they really have are large.
+        """
+        shared, joined, join = Matches(), Matches(), None
+        documents = documents[:_GROUP_DOCUMENTS]
+        if self._tenant_joins.is_used:
+            sizes = list(accumulate(len(each.payload or b"") for each in documents))
+            documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
+            join = self._tenant_joins.joiner(documents, self._suspender.withhold)
+        private = {stream for stream in {each.stream for each in documents} if self._tenants.owner_of(stream).tenant_id}
+        count = size = 0
+        while count < len(documents) and size < _UNWRITTEN_SIZE:
+            has_results = join is not None or self._fair.has_transformations
+            step = max(1, min(self._fair.shares // 3, _FEW_DOCUMENTS)) if has_results else len(documents)
+            some = documents[count : count + step]
+            # A tenant's notices must not move the watermark of the operator's joins.
+            matches = self._fair([each for each in some if each.stream not in private] if private else some)
+            if private:
+                matches.extend(self._fair_notices([each for each in some if each.stream in private]))
+            shared.extend(matches)
+            size += matches.size()
+            if join is not None:
+                joined.extend(matches := join(count, count + len(some)))
+                size += matches.size()
+            count += len(some)
+        return count, shared, joined
+
+    def _withhold(self, due: dict[str, str]) -> None:
+        self._suspender.withhold(due)
+        self._with_lookups.withhold(due)
 
 
-def _size(documents: Sequence[Document]) -> int:
-    return sum(len(document.payload or b"") for document in documents)
+def _select_also(
+    select: Select, also: Mapping[str, Sequence[str]], document: Document, matched: Sequence[str]
+) -> Sequence[str]:
+    ids = select(document, matched)
+    extra = [name for name in also.get(document.document_id, ()) if name not in ids]
+    return [*ids, *extra] if extra else ids

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import product
+from functools import cache
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Arrived, Reception
+from sardonyx.joins.session import Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.join_engine import JoinEngine
@@ -24,7 +24,7 @@ from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
-from sardonyx.store.join_state import AddJoins, JoinMemory
+from sardonyx.store.join_state import AddJoins, JoinMemory, spans
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.reading import history
 from sardonyx.store.scope import prefix_in
@@ -32,11 +32,6 @@ from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.subscriptions import tabular
 
 __all__ = ["TenantJoins"]
-
-_AT_A_TIME = 32
-"""Documents that a tenant's joins get before one of them can be suspended."""
-_CONVERTED_BYTES = 2**20
-"""Payloads are converted once there are so many bytes: a document is copied for each group that gets it."""
 
 
 class TenantJoins(JoinMemory):
@@ -155,45 +150,43 @@ class TenantJoins(JoinMemory):
             self._engines[prefix].patterns[name].matched_bytes += sum(map(sizes.__getitem__, positions))
         return {prefix: sorted(found[prefix]) for prefix in sorted(found)}
 
-    def _convert(
-        self, documents: Sequence[Document], routes: Mapping[str, Sequence[int]]
-    ) -> Iterator[tuple[list[str], Arrived]]:
-        """The prefixes of tenants that get the same documents, with exactly those.
+    def joiner(
+        self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]
+    ) -> Callable[[int, int], Matches]:
+        """A function that joins some new documents, from one position up to another; call it for consecutive ranges.
 
-        Converting to Arrow costs mostly per call, so many tenants' documents are converted together and sliced.
+        Routing and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or
+        `repair` must follow. `withhold` is that of `FairMatcher`.
         """
-        groups: dict[tuple[int, ...], list[str]] = {}
-        for prefix, positions in routes.items():
-            groups.setdefault(tuple(positions), []).append(prefix)
-        now, size = datetime.now(UTC), 0
-        rows: list[Document] = []
-        spans: list[tuple[list[str], int, int]] = []
-        for count, (group, prefixes) in enumerate(groups.items(), 1):
-            spans.append((prefixes, len(rows), len(rows) + len(group)))
-            rows += [documents[at] for at in group]
-            size += sum(len(documents[at].payload or b"") for at in group)
-            if size >= _CONVERTED_BYTES or count == len(groups):
-                arrived = self._reception.receive(rows, now)
-                yield from ((who, arrived.slice(start, end)) for who, start, end in spans)
-                rows, spans, size = [], [], 0
+        readers: dict[int, list[str]] = {}
+        for prefix, positions in self._route(documents).items():
+            for at in positions:
+                readers.setdefault(at, []).append(prefix)
+        arrived = self._reception.receive(documents, datetime.now(UTC)) if readers else None
+        places = {each.document_id: at for at, each in enumerate(documents)}
 
-    def publish(self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]) -> Matches:
-        """Join new documents; `commit` or `repair` must follow. `withhold` is that of `FairMatcher`."""
-        found = Matches()
-        if not (self._engines and documents):
-            return found
-        for prefixes, own in self._convert(documents, self._route(documents)):
-            parts = [own.slice(start, start + _AT_A_TIME) for start in range(0, len(own.documents), _AT_A_TIME)]
-            for prefix, part in product(prefixes, parts):
+        def join(start: int, end: int) -> Matches:
+            found, routes = Matches(), defaultdict[str, list[int]](list)
+            if arrived is None:
+                return found
+            for at in range(start, end):
+                for prefix in readers.get(at, ()):
+                    routes[prefix].append(at)
+            part = cache(arrived.slice) if len(routes) > 1 else arrived.slice
+            for prefix in sorted(routes):
                 self._uncommitted.add(prefix)
                 engine = self._engines[prefix]
-                if (matches := engine.publish(part)) is not None:
-                    engine.mark_earlier(matches, own.documents)
-                    due: dict[str, str] = {}
-                    matches.letters = [self._strike(engine, each, due) for each in matches.letters]
-                    withhold(due)
-                    found.extend(matches)
-        return found
+                for span in spans(routes[prefix]):
+                    if (matches := engine.publish(part(*span))) is not None:
+                        named = (places.get(each.document_id, end) for each in matches.notifications)
+                        matches.mark_earlier(engine.broker, [documents[at] for at in named if at < end])
+                        due: dict[str, str] = {}
+                        matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+                        withhold(due)
+                        found.extend(matches)
+            return found
+
+        return join
 
     def withhold(self, subscription_ids: Iterable[str]) -> None:
         """Stop matching those of some subscriptions that are here, until their tenant's `reload`."""

@@ -7,7 +7,7 @@ import tempfile
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 from typing import Self
 
@@ -18,6 +18,7 @@ from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.store import tables
 from sardonyx.store.db import engines, wal
 from sardonyx.store.db.catalog import Catalog, executor
+from sardonyx.store.db.kept_writer import KeptWriter
 from sardonyx.store.db.namespace import literal
 from sardonyx.store.db.schema import is_own_file, locate, migrate
 
@@ -57,6 +58,7 @@ class Database:
             url = Path(self._folder.name, "store.db")
         self.engine = engines.create(os.fspath(url))
         self._turns = Turns() if self.engine.dialect.name == "sqlite" else nullcontext()
+        self._kept_writer = KeptWriter(self.engine, self._turns) if self.engine.dialect.name == "sqlite" else None
         try:
             self.namespace = locate(self.engine, schema)
             engines.confine(self.engine, self.namespace)
@@ -77,7 +79,7 @@ class Database:
             self.engine.update_execution_options(
                 has_extras=is_upgraded and all(_may(connection, table, "SELECT") for table in _EXTRAS),
                 has_tenants=is_upgraded,
-                drains={table for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)},
+                drains=frozenset(table.name for table, needed in _TO_DRAIN.items() if _may(connection, table, *needed)),
             )
             is_ours = is_own_file(Catalog.of(connection, self.namespace))
         if is_ours:
@@ -94,19 +96,26 @@ class Database:
         # Another thread may still have a connection, which would return to a pool that nobody closes.
         if not sa.event.contains(self.engine, "checkin", _discard):
             sa.event.listen(self.engine, "checkin", _discard)
+        if self._kept_writer is not None:
+            self._kept_writer.close()
         self.engine.dispose()
         if self._folder is not None:
             self._folder.cleanup()
 
-    @contextmanager
-    def writing(self, *, publishes: bool = False) -> Iterator[sa.Connection]:
+    def writing(self, *, publishes: bool = False) -> AbstractContextManager[sa.Connection]:
         """A connection in a write transaction; it is committed at the end, or rolled back on an error.
 
         SQLite has a single writer; threads that share the store queue in FIFO order.
         With `publishes` the caller matches the documents that it inserts, and PostgreSQL's trigger skips them.
         """
+        if publishes and self._kept_writer is not None:
+            return self._kept_writer
+        return self._writing_on_pooled(publishes)
+
+    @contextmanager
+    def _writing_on_pooled(self, publishes: bool) -> Iterator[sa.Connection]:
         with self._turns, self.engine.connect() as connection:
-            if publishes and connection.dialect.name == "postgresql":
+            if publishes:
                 connection.execution_options(publishes=True)
             info = connection.info
             with connection.begin():
@@ -200,7 +209,7 @@ def is_in_force(connection: sa.Connection) -> sa.ColumnElement[bool]:
 def may_drain(connection: sa.Connection, queue: sa.Table) -> bool:
     """Whether this role can log what waits in a table. One that may only read and insert still publishes."""
     exists = queue not in _EXTRAS or has_extras(connection)
-    return exists and queue in connection.get_execution_options()["drains"]
+    return exists and queue.name in connection.get_execution_options()["drains"]
 
 
 def _may(connection: sa.Connection, table: sa.Table, *privileges: str) -> bool:

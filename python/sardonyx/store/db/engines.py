@@ -76,6 +76,8 @@ def _sqlite(parsed: sa.URL) -> sa.Engine:
             said = f"{path} was moved, deleted or replaced while it is in use; start this process again"
             raise OSError(errno.ESTALE, said)
 
+    engine.update_execution_options(check_file=check_file)
+
     @sa.event.listens_for(engine, "do_connect")
     def look(*_: object) -> None:
         check_file()
@@ -98,9 +100,12 @@ def _sqlite(parsed: sa.URL) -> sa.Engine:
 
     @sa.event.listens_for(engine, "begin")
     def begin(connection: sa.Connection) -> None:
+        options = connection.get_execution_options()
+        if options.get("is_kept"):  # `KeptWriter` begins its own transactions
+            return
         check_file()
         # A transaction that reads first and writes later would fail if another one wrote in between.
-        reads = connection.get_execution_options().get("reads", False)
+        reads = options.get("reads", False)
         execute(connection, "BEGIN" if reads else "BEGIN IMMEDIATE")
         if not reads:
             # Unlike `info`, this outlasts a connection that is invalidated after its commit.
@@ -129,7 +134,7 @@ def execute(connection: sa.Connection, statement: str, *parameters: object) -> A
 
     For those that each published document needs, where SQLAlchemy's layer would cost more than the statement.
     """
-    driver: Any = connection.connection.driver_connection
+    driver: Any = connection.connection.dbapi_connection
     dialect = connection.dialect
     try:
         return driver.execute(statement, parameters) if parameters else driver.execute(statement)
