@@ -182,7 +182,7 @@ def quarantine(connection: sa.Connection, document: Document, letter: DeadLetter
     row = {
         **_letter_row(letter),
         "document_id": None if refusal(document) else document.document_id,
-        "stream": None if refusal(document) else document.stream or "",
+        "stream": (document.stream or "") if is_storable(document.stream or "") else None,
     }
     if len(payload or b"") > _LARGE_BYTES:
         connection.info["has_large_parameters"] = True
