@@ -104,9 +104,9 @@ class Tree:
 
 @final
 class Parser:
-    """Makes trees within the strictest of two sets of limits, so that they serve under both."""
+    """Makes trees that serve under the given limits, and under the default ones, with which profiles read."""
 
-    def __new__(cls, limits: Mapping[str, int | str], other_limits: Mapping[str, int | str]) -> Parser: ...
+    def __new__(cls, limits: Mapping[str, int | str] | None) -> Parser: ...
     def parse(self, payload: bytes | str) -> Tree | None:
         """None for a payload of more than 4 MiB, and if all trees of the process would take more than 64 MiB."""
 

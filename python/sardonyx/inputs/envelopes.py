@@ -18,6 +18,9 @@ __all__ = ["Envelope", "root_name", "unwrap"]
 
 _PROLOG_BYTES = 16_384
 _MARKUP = re.compile(r"<!--.*?(?:-->|\Z)|<\?.*?(?:\?>|\Z)|<([^\s!/<>]+)", re.DOTALL)
+_PLAIN_START = re.compile(rb"(?:<\?xml[^<>?]*\?>)?\s*<(?:[\w.-]++:)?([\w.-]++)[ \t\r\n/>]")
+"""How most documents begin; it is found without decoding them."""
+_PLAIN_TEXT_START = re.compile(_PLAIN_START.pattern.decode(), re.ASCII)
 
 
 class Envelope(Settings, frozen=True):
@@ -55,18 +58,31 @@ def unwrap(payload: bytes | str, envelopes: Sequence[Envelope], limits: Limits |
     """
     root = root_name(payload) if envelopes else None
     for envelope in envelopes:
-        if envelope.root == root:
-            most = (limits or Limits()).archive_members
-            fragments = split(
-                payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits, max_parts=most
-            )
-            if documents := [fragment.payload for fragment in fragments]:
-                return [parsed(each, limits) for each in documents] if isinstance(payload, PARSED) else documents
+        if envelope.root == root and (documents := _contents(payload, envelope, limits)):
+            return documents
     return []
+
+
+def _contents(payload: bytes | str, envelope: Envelope, limits: Limits | None) -> list[bytes]:
+    how, known = getattr(payload, "contents", (None, [])) if isinstance(payload, PARSED) else (None, [])
+    if how == (envelope, limits):
+        return list(known)
+    most = (limits or Limits()).archive_members
+    fragments = split(payload, envelope.documents, {"env": (envelope.namespace,)}, limits=limits, max_parts=most)
+    documents = [fragment.payload for fragment in fragments]
+    if isinstance(payload, PARSED):
+        documents = [parsed(each, limits) for each in documents]
+        payload.contents = (envelope, limits), list(documents)
+    return documents
 
 
 def root_name(payload: bytes | str) -> str | None:
     """The local name of the first element, found without parsing; None if there is none near the start."""
+    if isinstance(payload, str):
+        if text := _PLAIN_TEXT_START.match(payload, 0, _PROLOG_BYTES):
+            return text[1]
+    elif binary := _PLAIN_START.match(payload, 0, _PROLOG_BYTES):
+        return binary[1].decode()
     head = payload[:_PROLOG_BYTES]
     if isinstance(head, bytes):
         wide = {codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16", b"<\0": "utf-16le", b"\0<": "utf-16be"}

@@ -8,7 +8,6 @@ tree wherever it would give the same result by parsing, and parses otherwise.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import TypeVar
 
 from sardonyx import _core
@@ -17,18 +16,26 @@ from sardonyx.settings import Limits
 __all__ = ["PARSED", "parsed", "trees_of", "with_tree"]
 
 _Payload = TypeVar("_Payload", bound=bytes | str)
+Contents = tuple[object, list[bytes]]
+"""How an envelope was last unwrapped, and its documents. The attribute is missing until then."""
+
+_KEPT_PARSERS = 16
+_PARSERS: dict[int, tuple[Limits | None, _core.Parser]] = {}
+"""By the identity of their limits, whose hash takes longer than a small document's parse."""
 
 
 class _ParsedBytes(bytes):
     tree: _core.Tree
+    contents: Contents
 
     def __reduce__(self) -> tuple[type, tuple[bytes]]:
         return bytes, (bytes(self),)
 
 
 class _ParsedText(str):
-    __slots__ = ("tree",)
+    __slots__ = ("contents", "tree")
     tree: _core.Tree
+    contents: Contents
 
     def __reduce__(self) -> tuple[type, tuple[str]]:
         return str, (str(self),)
@@ -74,8 +81,9 @@ def trees_of(payloads: Sequence[object]) -> list[_core.Tree | None] | None:
     return [each.tree if isinstance(each, PARSED) else None for each in payloads]
 
 
-@lru_cache(16)
 def _parser(limits: Limits | None) -> _core.Parser:
-    """Profiles read with the default limits, so a tree has to be within these too."""
-    default = Limits()
-    return _core.Parser((limits or default).for_core(), default.for_core())
+    if (known := _PARSERS.get(id(limits))) is None:
+        if len(_PARSERS) >= _KEPT_PARSERS:
+            _PARSERS.clear()
+        known = _PARSERS[id(limits)] = limits, _core.Parser(None if limits is None else limits.for_core())
+    return known[1]

@@ -34,6 +34,8 @@ _FILE = "profile.yaml"
 _AREA_PLACES = ("area", "area_block", "geocode", "geocode_name", "part")
 _TEXT_PLACES = ("link", "summary", "instruction", "language", "end")
 """What brief facts leave out."""
+_PLACE_END = -len(" 0000")
+"""The id of a reader's filter is its place and a number."""
 _AREA_NODES = 100_000
 _OTHER_SPACES = "\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 """White space to Python, but not to XPath."""
@@ -217,29 +219,30 @@ class Profile(Settings, frozen=True):
         reader = self._brief_reader if brief else self._facts_reader
         texts: dict[str, list[str]] = {}
         first: dict[str, str] = {}
-        types, paragraphs, instructions = [], [], []
+        prose: dict[str, list[str]] = {}
+        types = []
         for name, step, value in reader.index.first_nodes(single(payload)[0]):
-            place = name.partition(" ")[0]
+            place = name[:_PLACE_END]
             if place == "root":
                 types.append(step)
             elif text := " ".join(value.split()):
-                texts.setdefault(place, []).append(text)
-                first.setdefault(place, text)
-                if place == "summary":
-                    paragraphs.append(laid_out(value))
-                elif place == "instruction":
-                    instructions.append(laid_out(value))
+                if place in first:
+                    texts[place].append(text)
+                else:
+                    texts[place], first[place] = [text], text
+                if place in ("summary", "instruction"):
+                    prose.setdefault(place, []).append(laid_out(value))
         sender, is_cancellation = first.get("sender"), "cancellation" in texts
         references = tuple(_references(" ".join(texts["references"]), sender)) if "references" in texts else ()
         if not brief and "title" not in first and (is_cancellation or references):
             first["title"] = _follow_up_title(is_cancellation, [name for _, name, _ in references])
         return Facts(
-            "/".join(texts.get("id", ())) or None,
-            self._first_time("time", texts),
+            "/".join(texts["id"]) if "id" in texts else None,
+            self._first_time("time", texts["time"]) if "time" in texts else None,
             first.get("title"),
             first.get("link"),
-            tuple(texts.get("summary", ())),
-            self._first_time("end", texts),
+            tuple(texts["summary"]) if "summary" in texts else (),
+            self._first_time("end", texts["end"]) if "end" in texts else None,
             # Feed entries need no id.
             is_recognised=bool(types if self.document.root else "id" in texts or (self.feed and "title" in texts)),
             sender=sender,
@@ -247,15 +250,15 @@ class Profile(Settings, frozen=True):
             references=references,
             is_cancellation=is_cancellation,
             status=first.get("status"),
-            paragraphs=tuple(filter(None, paragraphs)),
+            paragraphs=tuple(filter(None, prose["summary"])) if "summary" in prose else (),
             language=first.get("language", self.default_language),
-            instructions=tuple(instructions),
+            instructions=tuple(prose.get("instruction", ())),
         )
 
-    def _first_time(self, place: str, texts: dict[str, list[str]]) -> datetime | None:
+    def _first_time(self, place: str, texts: list[str]) -> datetime | None:
         """The first readable time at a place. If none is readable, the log says so, once for each kind of fault."""
         fault = None
-        for text in texts.get(place, ()):
+        for text in texts:
             try:
                 return parse_time(text, small_numbers=False)
             except ValueError as error:

@@ -37,7 +37,7 @@ _BY_ALIAS = (
     .order_by(_alias.document.desc())
     .limit(_NAMESAKES)
 )
-# Plain SQL, since these two run in every transaction that publishes an alert.
+# Plain SQL, since these run in every transaction that publishes an alert.
 _ADD_ALIASES = {
     "sqlite": "INSERT OR IGNORE INTO sardonyx_document_alias (document, alias) "
     "SELECT json_extract(value, '$[0]'), json_extract(value, '$[1]') FROM json_each(?)",
@@ -47,6 +47,11 @@ _ADD_ALIASES = {
 _KNOWN_ALIASES = {
     dialect: f"SELECT value FROM {rows} WHERE EXISTS (SELECT 1 FROM sardonyx_document_alias WHERE alias = value)"
     for dialect, rows in (("sqlite", "json_each(?)"), ("postgresql", "json_array_elements_text(%s::json)"))
+}
+_KNOWN_IDS = {
+    "sqlite": "SELECT document_id FROM document WHERE stream = ? AND document_id IN (SELECT value FROM json_each(?))",
+    "postgresql": "SELECT document_id FROM document "
+    "WHERE stream = %s AND document_id = ANY(ARRAY(SELECT json_array_elements_text(%s::json)))",
 }
 _NO_BOUND = 2**63 - 1
 
@@ -67,6 +72,11 @@ class Lookup:
     def by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, Found]:
         """Those of some document ids that a stream has."""
         names = list(filter(is_storable, ids))
+        if len(names) > 1:  # most ids of new documents are free
+            with self._connection() as connection:
+                known = _KNOWN_IDS[connection.dialect.name]
+                found = engines.execute(connection, known, stream or "", json.dumps(names, ensure_ascii=False))
+                names = [name for (name,) in found.fetchall()]
         return {
             each.document.document_id: each
             for start in range(0, len(names), _IDS)

@@ -20,7 +20,7 @@ pub(crate) struct Tree(pub(crate) Arc<Parsed>);
 /// For each document of a batch its tree, if it has one.
 pub(crate) type Trees = Vec<Option<Py<Tree>>>;
 
-/// Makes trees that serve under each of several sets of limits.
+/// Makes trees that serve under given limits, and under the default ones, with which profiles read.
 #[pyclass(frozen, module = "sardonyx._core")]
 #[derive(Debug)]
 pub(crate) struct Parser {
@@ -30,9 +30,8 @@ pub(crate) struct Parser {
 #[pymethods]
 impl Parser {
     #[new]
-    fn new(limits: &Bound<'_, PyMapping>, other_limits: &Bound<'_, PyMapping>) -> PyResult<Parser> {
-        let other = AllLimits::read(Some(other_limits))?.document;
-        Ok(Parser { limits: AllLimits::read(Some(limits))?.document.strictest(&other) })
+    fn new(limits: Option<&Bound<'_, PyMapping>>) -> PyResult<Parser> {
+        Ok(Parser { limits: AllLimits::read(limits)?.document.strictest(&Limits::default()) })
     }
 
     fn parse(&self, py: Python<'_>, payload: Payload) -> PyResult<Option<Tree>> {

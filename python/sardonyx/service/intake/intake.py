@@ -74,8 +74,9 @@ class Intake:
         name, handling = _name(message), self._handling(profile, payload, stream, policy, bool(given))
         if handling == "keep" or (handling == "unwrap" and policy.finds_retries and self._keeps(stream, name, payload)):
             return [whole(message, stream, policy)]
-        payload = parsed(payload, self._limits)
-        contents = contents_of(profile, payload, handling, limits or self._limits)
+        limits = limits if limits is not None and handling == "unwrap" else self._limits
+        payload = parsed(payload, limits)
+        contents = contents_of(profile, payload, handling, limits)
         matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
         former_id = name if policy.finds_retries and handling == "read" else None
         documents: list[Document] = []

@@ -9,6 +9,7 @@ from sardonyx.model import Document
 from sardonyx.service.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
+from sardonyx.settings import Limits
 from sardonyx.store.documents import runs
 from sardonyx.store.lookup import Found
 from sardonyx.store.matching import Matches
@@ -21,9 +22,10 @@ __all__ = ["Batch"]
 class Batch:
     """Documents, read with their profiles before the transaction begins."""
 
-    def __init__(self, documents: Sequence[Document], profile_of: ProfileOf) -> None:
+    def __init__(self, documents: Sequence[Document], profile_of: ProfileOf, limits: Limits) -> None:
+        """`limits` are the broker's, which then needs no parse of its own."""
         self._profile_of = profile_of
-        self._documents = [incoming(each, profile_of(each.stream)) for each in documents]
+        self._documents = [incoming(each, profile_of(each.stream), limits) for each in documents]
 
     def publish(
         self,

@@ -185,7 +185,7 @@ class Publisher:
         for request in group:
             documents += request.documents
             also |= request.also or {}
-        batch = Batch(arrived(documents), population.profile)
+        batch = Batch(arrived(documents), population.profile, index.broker.settings.limits)
         quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
         version, broker = index.version, index.broker
         if version != self._caught_up and is_overtaken(self._store):

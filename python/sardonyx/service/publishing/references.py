@@ -13,6 +13,7 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
+from sardonyx.profiles.naming import contents_of
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
 from sardonyx.service.publishing.identity import Incoming, ProfileOf, facts_of
@@ -64,8 +65,7 @@ def _read_messages(streams: Streams, stream: str | None, payload: bytes | str) -
     with suppress(DocumentError):
         if profile := streams.profile(stream):
             payload = parsed(payload, limits := streams.settings.broker.limits)
-            contents = profile.unwrap(payload, limits)
-            return [profile.facts(each, brief=True) for each in contents or [payload]]
+            return [each.facts for each in contents_of(profile, payload, "unwrap", limits)]
     return []
 
 

@@ -46,15 +46,17 @@ impl FirstNodes {
             symbols: DocumentSymbols::default(),
         });
         let mut cost = Budget::new(cost_limit, 0);
-        let mut found = Vec::new();
+        let (mut found, mut constants) = (Vec::new(), Vec::new());
         for (segment, part) in snapshot.segments.iter().enumerate() {
             let (view, ids) = (part.segment.view(), part.segment.ids());
             names.symbols.fill_cached(document, part.segment.symbols(), &mut names.caches[segment]);
             for subscription in (0..part.segment.subscription_count()).filter(|number| !part.removed.contains(*number))
             {
-                let filter = view.filter(subscription);
+                let row = view.row_of(subscription);
+                let signature = view.signature_of(row);
+                view.constants(&signature, row, &mut constants);
                 let mut evaluator = Evaluator::new(document, &names.symbols, cost.left());
-                let value = evaluator.value(filter.query(), &filter.constants, NodeRef::ROOT);
+                let value = evaluator.value(view.source(&signature), &constants, NodeRef::ROOT);
                 let value =
                     value.map_err(|error| Failure { segment, subscription, error: error.of_budget(cost_limit) })?;
                 cost.charge(evaluator.cost());
