@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 from tests.service.conftest import client_of
-from tests.service.ids import cases as table
-from tests.service.ids.cases import CASES, RETURNING, outcome, rounds, service_of, stream_of
+from tests.service.ids.cases import CASES, RETURNING, assert_issued, outcomes, rounds, service_of, stream_of
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers.kafka import Line
 
@@ -27,9 +25,8 @@ def test_records(tmp_path: Path, cluster: tuple[str, Line]) -> None:
                 streams[stream] = step.settings
                 admin.send(TOPIC, [(key, step.payload)], headers={"stream": stream})
         sent += len(streams)
-        with client_of(service_of(tmp_path, streams | {"other": source}, kafka={"main": admin.cluster})):
+        service = service_of(tmp_path, streams | {"other": source}, kafka={"main": admin.cluster})
+        with client_of(service):
             until(lambda end=sent: admin.offsets(TOPIC).get((TOPIC, 0), (0,))[0] == end, "the offsets")
-    service = service_of(tmp_path, {})
-    found = {origin: {case: outcome(service, stream_of(origin, case)) for case in cases} for origin in ORIGINS}
-    asyncio.run(service.close())
-    table.assert_issued(found)
+            found = outcomes(service)
+    assert_issued(found, dict.fromkeys(ORIGINS, cases))

@@ -6,7 +6,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -51,6 +52,7 @@ CASES = {
     "stated id, twice": steps(ALERT, ALERT, profile="cap"),
     "stated id, reused": steps(ALERT, CORRECTED, profile="cap"),
     "stated id, other sender": steps(invoice(), invoice(supplier="farm"), profile="ubl"),
+    "stated id, given too": steps(invoice(), invoice(supplier="farm"), given="1", profile="ubl"),
     "stated id, profile added": steps(ALERT) + steps(ALERT, profile="cap"),
     "stated id of 990 bytes": steps(alert("x" * 990), alert("x" * 990, NEAR), profile="cap"),
     "stated id of 1200 bytes": steps(alert("x" * 1200), profile="cap"),
@@ -91,13 +93,16 @@ def service_of(folder: Path, streams: Mapping[str, Any], limits: Mapping[str, in
     return make(folder, streams=streams, broker={"limits": limits}, **more)
 
 
-def outcome(service: Service, stream: str, url: str = "http://") -> str:
-    """A stream's ids, oldest first; `@` marks a document with a timestamp. Dead letters follow, as `id!kind`."""
-    documents = reversed(service.documents(stream=stream, limit=100))
-    letters = [each for each in reversed(service.dead_letters(limit=1000)) if each.stream == stream]
-    words = [each.document_id + ("@" if each.timestamp else "") for each in documents]
-    words += [f"{each.document_id}!{each.kind}" for each in letters]
-    return abridged(" ".join(words).replace(f"{url}/{stream}", "URL"))
+def outcomes(service: Service, url: str = "http://") -> defaultdict[str | None, str]:
+    """Each stream's ids, oldest first; `@` marks a document with a timestamp. Dead letters follow, as `id!kind`."""
+    words = defaultdict(list)
+    for each in reversed(service.documents(limit=1000)):
+        words[each.stream].append(each.document_id + ("@" if each.timestamp else ""))
+    for letter in reversed(service.dead_letters(limit=1000)):
+        if letter.document_id:
+            words[letter.stream].append(f"{letter.document_id}!{letter.kind}")
+    texts = {stream: abridged(" ".join(own).replace(f"{url}/{stream}", "URL")) for stream, own in words.items()}
+    return defaultdict(str, texts)
 
 
 def abridged(text: str) -> str:
@@ -106,7 +111,7 @@ def abridged(text: str) -> str:
     return re.sub("x{100,}", lambda found: f"x*{len(found[0])}", text)
 
 
-def assert_issued(found: Mapping[str, Mapping[str, Any]]) -> None:
-    """Compare outcomes, by origin and case, with those of the release."""
-    pairs = {(origin, case): each for origin, cases in found.items() for case, each in cases.items()}
-    assert pairs == {pair: ISSUED[pair] for pair in pairs}
+def assert_issued(found: Mapping[str | None, str], tables: Mapping[str, Iterable[str]]) -> None:
+    """Compare the `outcomes` of each origin's cases with those of the release."""
+    pairs = [(origin, case) for origin, cases in tables.items() for case in cases]
+    assert {pair: found[stream_of(*pair)] for pair in pairs} == {pair: ISSUED[pair] for pair in pairs}

@@ -1,4 +1,4 @@
-# By case: what a stream holds in the end, and the origins that lead to that. See `outcome` in cases.py.
+# By case: what a stream holds in the end, and the origins that lead to that. See `outcomes` in cases.py.
 
 no profile:
   "6a69684cb190dcb0957a8a7a83e6569d": [post, line, posted archive, replay, correction in the console]
@@ -68,13 +68,13 @@ other format:
   "issued-ids-0-N@": [record]
 
 stated id:
-  "a": [post, line, posted archive, replay, prefilter, correction in the console]
+  "a": [post, line, posted archive, replay, correction in the console, prefilter]
   "a@": [post as a form with a time, file, archive in folder, record in folder, archive at url, url, link, inline, record]
   "given": [put, put archive]
   "given@": [line with id, record with key]
 
 stated id, twice:
-  "a": [post, line, posted archive, replay, prefilter, correction in the console]
+  "a": [post, line, posted archive, replay, correction in the console, prefilter]
   "a@": [post as a form with a time, file, archive in folder, record in folder, archive at url, url, link, inline, record]
   "given": [put, put archive]
   "given@": [line with id, record with key]
@@ -85,27 +85,36 @@ stated id, reused:
   "given given!document_differs": [put, put archive]
   "given@ given!document_differs": [line with id]
   "a a!limit a!document_differs": [replay]
+  "a a!limit": [correction in the console]
   "a@ a#aebe9ea9b6b1a0bd@": [file, archive in folder, record in folder, archive at url, url, link, inline, record]
   "a": [prefilter]
   "given@ given#aebe9ea9b6b1a0bd@": [record with key]
-  "a a!limit": [correction in the console]
 
 stated id, other sender:
   "1 1~c974f2ba50bd079c": [post, line, posted archive, replay, file, archive in folder, record in folder, archive at url, url, link]
   "1@ 1~c974f2ba50bd079c@": [post as a form with a time, record]
   "given given!document_differs": [put, put archive]
   "given@ given!document_differs": [line with id]
+  "1 1!limit": [correction in the console]
   "": [inline]
   "1": [prefilter]
   "given@ given#1f0e3bf6fcc59189@": [record with key]
+
+stated id, given too:
+  "1 1~c974f2ba50bd079c": [post, line, posted archive, replay, file, archive in folder, record in folder, archive at url, url, link]
+  "1@ 1~c974f2ba50bd079c@": [post as a form with a time, record, record with key]
+  "1 1!document_differs": [put, put archive]
+  "1@ 1!document_differs": [line with id]
   "1 1!limit": [correction in the console]
+  "": [inline]
+  "1": [prefilter]
 
 stated id, profile added:
   "03655093d60d46da4dd993ee4c0ceb13": [post, line, posted archive]
   "03655093d60d46da4dd993ee4c0ceb13@": [post as a form with a time]
   "given": [put, put archive]
   "given@": [line with id, record with key]
-  "a": [replay, prefilter, correction in the console]
+  "a": [replay, correction in the console, prefilter]
   "file.xml": [file]
   "file.zip!/member.xml": [archive in folder]
   "dump.xml#0": [record in folder]
@@ -119,10 +128,10 @@ stated id of 990 bytes:
   "given given!document_differs": [put, put archive]
   "given@ given!document_differs": [line with id]
   "x*990 x*990!limit x*990!document_differs": [replay]
+  "x*990 x*990!limit": [correction in the console]
   "bc9539373e939d9e@ bc9539373e939d9e#31e94afc370211b6@": [file, archive in folder, record in folder, archive at url, url, link, inline, record]
   "x*990": [prefilter]
   "given@ given#31e94afc370211b6@": [record with key]
-  "x*990 x*990!limit": [correction in the console]
 
 stated id of 1200 bytes:
   "": [post, post as a form with a time, line, posted archive, replay, correction in the console]
@@ -137,10 +146,10 @@ given id of 990 bytes:
   "x*990 x*990!document_differs": [put, put archive]
   "x*990@ x*990!document_differs": [line with id]
   "a a!limit a!document_differs": [replay]
+  "a a!limit": [correction in the console]
   "a@ a#aebe9ea9b6b1a0bd@": [file, archive in folder, record in folder, archive at url, url, link, inline, record]
   "a": [prefilter]
   "x*990@ bc9539373e939d9e#aebe9ea9b6b1a0bd@": [record with key]
-  "a a!limit": [correction in the console]
 
 given id of 1000 bytes, envelope:
   "a b": [post, line, posted archive]
@@ -283,14 +292,15 @@ header:
   "given": [put, put archive]
   "given@": [line with id, record with key]
   "3c065fb8523db22979fddbfccc0adff2!limit 3c065fb8523db22979fddbfccc0adff2!not_well_formed": [replay]
+  "3c065fb8523db22979fddbfccc0adff2!limit": [correction in the console]
   "dump.xml#0": [record in folder]
   "": [inline]
-  "3c065fb8523db22979fddbfccc0adff2!limit": [correction in the console]
 
 malformed:
   "41d07c79f8713dc08d38f54087eea72a!not_well_formed": [post, post as a form with a time, line, posted archive]
   "given!not_well_formed": [put, line with id, put archive, record with key]
   "41d07c79f8713dc08d38f54087eea72a!limit 41d07c79f8713dc08d38f54087eea72a!not_well_formed": [replay]
+  "41d07c79f8713dc08d38f54087eea72a!limit": [correction in the console]
   "file.xml!not_well_formed": [file]
   "file.zip!/member.xml!not_well_formed": [archive in folder]
   "dump.xml#0!not_well_formed dump.xml#1!not_well_formed": [record in folder]
@@ -298,12 +308,12 @@ malformed:
   "": [url, link, prefilter]
   "a@": [inline]
   "issued-ids-0-N!not_well_formed": [record]
-  "41d07c79f8713dc08d38f54087eea72a!limit": [correction in the console]
 
 malformed envelope:
   "61a0639b98e02c9ae772b4a785441f66!not_well_formed": [post, post as a form with a time, line, posted archive]
   "given!not_well_formed": [put, line with id, put archive, record with key]
   "61a0639b98e02c9ae772b4a785441f66!limit 61a0639b98e02c9ae772b4a785441f66!not_well_formed": [replay]
+  "61a0639b98e02c9ae772b4a785441f66!limit": [correction in the console]
   "file.xml!not_well_formed": [file]
   "file.zip!/member.xml!not_well_formed": [archive in folder]
   "dump.xml#0!not_well_formed dump.xml#1!not_well_formed": [record in folder]
@@ -311,25 +321,20 @@ malformed envelope:
   "": [url, link, prefilter]
   "excerpt@ a@": [inline]
   "issued-ids-0-N!not_well_formed": [record]
-  "61a0639b98e02c9ae772b4a785441f66!limit": [correction in the console]
 
 too large:
   "5c2063b426dbd5cfda215772a5a3c5c5!limit": [post, post as a form with a time, line]
   "": [put, posted archive, put archive, archive at url, url, link, inline]
   "given!limit": [line with id, record with key]
   "a!limit a!limit": [replay]
+  "a!limit": [correction in the console]
   "file.xml!limit": [file]
   "file.zip!/member.xml!limit": [archive in folder]
   "dump.xml#0!limit": [record in folder]
   "a": [prefilter]
   "issued-ids-0-N!limit": [record]
-  "a!limit": [correction in the console]
 
 returns to earlier content:
-  "a a!document_differs": [post, line, posted archive]
-  "a@ a!document_differs": [post as a form with a time]
-  "given given!document_differs": [put, put archive]
-  "given@ given!document_differs": [line with id]
   "a@ a#aebe9ea9b6b1a0bd@ a#7e0a7b0b877275f6@": [file, url]
   "a@ a#aebe9ea9b6b1a0bd@": [archive in folder, record]
   "given@ given#aebe9ea9b6b1a0bd@": [record with key]

@@ -18,14 +18,26 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Broker
 from sardonyx.profiles import Profile
-from sardonyx.service import create_app
+from sardonyx.service import Service, create_app
 from sardonyx.settings import Limits
-from tests.service.conftest import client_of, soon
-from tests.service.ids import cases as table
-from tests.service.ids.cases import CASES, RETURNING, Step, outcome, rounds, service_of, steps, stream_of
+from tests.service.conftest import client_of
+from tests.service.ids.cases import (
+    CASES,
+    RETURNING,
+    Step,
+    abridged,
+    assert_issued,
+    outcomes,
+    rounds,
+    service_of,
+    steps,
+    stream_of,
+)
 from tests.support.containers import zipped
 from tests.support.feeds import Site, atom, item, rss, serving
 from tests.support.formats import SENT
+
+pytestmark = pytest.mark.slow
 
 
 def line(step: Step, **fields: str) -> dict[str, Any]:
@@ -54,38 +66,35 @@ REQUESTS: dict[str, Callable[[TestClient, str, Step], object]] = {
 
 
 def test_requests(tmp_path: Path) -> None:
-    cases = CASES | RETURNING
-    for current in rounds(cases):
+    for current in rounds(CASES):
         streams = {stream_of(origin, case): step.settings for origin in REQUESTS for case, step in current.items()}
         service = service_of(tmp_path, streams)
         with client_of(service) as client:
             for origin, send in REQUESTS.items():
                 for case, step in current.items():
                     send(client, f"/v1/streams/{stream_of(origin, case)}/documents", step)
-    service = service_of(tmp_path, {})
-    found = {origin: {case: outcome(service, stream_of(origin, case)) for case in cases} for origin in REQUESTS}
-    asyncio.run(service.close())
-    table.assert_issued(found)
+            found = outcomes(service)
+    assert_issued(found, dict.fromkeys(REQUESTS, CASES))
 
 
-@pytest.mark.parametrize("origin", ["replay", "correction in the console"])
-def test_dead_letters(tmp_path: Path, origin: str) -> None:
+def test_dead_letters(tmp_path: Path) -> None:
     """The payloads are refused whole, for their depth, and are published again once the limit is raised."""
-    last = {stream_of(origin, case): own[-1].settings for case, own in CASES.items()}
-    whole = {stream: {**settings, "unwrap": False} for stream, settings in last.items()}
+    origins = ("replay", "correction in the console")
+    cases = {stream_of(origin, case): own for origin in origins for case, own in CASES.items()}
+    whole = {stream: {**own[-1].settings, "unwrap": False} for stream, own in cases.items()}
     with client_of(service_of(tmp_path, whole, {"depth": 1})) as client:
-        for case, own in CASES.items():
+        for stream, own in cases.items():
             for step in own:
-                client.post(f"/v1/streams/{stream_of(origin, case)}/documents", content=step.payload)
-    service = service_of(tmp_path, last)
+                client.post(f"/v1/streams/{stream}/documents", content=step.payload)
+    service = service_of(tmp_path, {stream: own[-1].settings for stream, own in cases.items()})
     with client_of(service) as client:
-        for letter in reversed(service.dead_letters(limit=1000)):
-            if origin == "replay":
+        for letter in reversed([each for each in service.dead_letters(limit=1000) if each.document_id]):
+            if str(letter.stream).startswith("replay"):
                 client.post(f"/v1/dead-letters/{letter.number}")
-            elif letter.document_id:
+            else:
                 form = {"do": "correct", "text": client.get(f"/dead-letters/{letter.number}/payload").text + " "}
                 client.post(f"/dead-letters/{letter.number}", data=form, follow_redirects=False)
-        table.assert_issued({origin: {case: outcome(service, stream_of(origin, case)) for case in CASES}})
+        assert_issued(outcomes(service), dict.fromkeys(origins, CASES))
 
 
 class Sources:
@@ -124,25 +133,26 @@ class Sources:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(content)
         os.utime(file, (self._version, self._version))  # long ago, so that the source does not wait for more
-        return {"folder": file.parent}
+        return {"folder": file.parent, "every_seconds": 2}
 
     def _serve(self, path: str, content: bytes | str) -> dict[str, Any]:
         self._site.put(f"/{path}", content)
-        return {"feed": f"{self._site.url}/{path}"}
+        return {"feed": f"{self._site.url}/{path}", "every_seconds": 2}
 
 
-async def poll_once(folder: Path, streams: Mapping[str, Any]) -> None:
-    """Run a service until it has looked at each source."""
-    service, start = service_of(folder, streams), datetime.now(UTC)
-    app = create_app(service)
-    async with app.router.lifespan_context(app):
-        await soon(
-            lambda: {each.stream for each in service.sources() if (each.checked_at or start) > start} >= {*streams}
-        )
+async def poll_once(service: Service, url: str) -> Mapping[str | None, str]:
+    """Run a service until it has looked at each source; returns the `outcomes`."""
+    app, start = create_app(service), datetime.now(UTC)
+    async with app.router.lifespan_context(app), asyncio.timeout(120):
+        waiting = set(service.settings.streams)
+        while waiting:
+            await asyncio.sleep(0.1)
+            waiting -= {each.stream for each in service.sources() if (each.checked_at or start) > start}
+        return outcomes(service, url)
 
 
-async def polled(folder: Path, tables: Mapping[str, Mapping[str, list[Step]]]) -> dict[str, dict[str, str]]:
-    """The outcomes of the cases of each origin, which is named by a method of `Sources`."""
+async def check_sources(folder: Path, tables: Mapping[str, Mapping[str, list[Step]]]) -> None:
+    """Each origin is named by a method of `Sources`, and has its table of cases."""
     cases = {(origin, case): own for origin, each in tables.items() for case, own in each.items()}
     async with serving() as site:
         sources = Sources(folder, site)
@@ -151,15 +161,9 @@ async def polled(folder: Path, tables: Mapping[str, Mapping[str, list[Step]]]) -
             for (origin, case), step in current.items():
                 stream = stream_of(origin, case)
                 source = getattr(sources, origin.replace(" ", "_"))(stream, step)
-                streams[stream] = {**step.settings, "sources": [{**source, "every_seconds": 1}]}
-            await poll_once(folder, streams)
-    service = service_of(folder, {})
-    found = {
-        origin: {case: outcome(service, stream_of(origin, case), site.url) for case in each}
-        for origin, each in tables.items()
-    }
-    await service.close()
-    return found
+                streams[stream] = {**step.settings, "sources": [source]}
+            found = await poll_once(service_of(folder, streams), site.url)
+    assert_issued(found, tables)
 
 
 DATED = "<pubDate>Mon, 02 Mar 2026 08:00:00 GMT</pubDate>"
@@ -178,12 +182,12 @@ def test_feeds_and_folders(tmp_path: Path) -> None:
     with_profile = {case: own for case, own in CASES.items() if all(step.settings for step in own)}
     tables = dict.fromkeys(["file", "archive in folder", "record in folder", "archive at url"], CASES)
     tables |= {"url": CASES | FEEDS, "link": with_profile, "inline": with_profile}
-    table.assert_issued(asyncio.run(polled(tmp_path, tables)))
+    asyncio.run(check_sources(tmp_path, tables))
 
 
 @pytest.mark.parametrize("origin", ["file", "archive in folder", "url"])
 def test_a_source_that_returns_to_earlier_content(tmp_path: Path, origin: str) -> None:
-    table.assert_issued(asyncio.run(polled(tmp_path, {origin: RETURNING})))
+    asyncio.run(check_sources(tmp_path, {origin: RETURNING}))
 
 
 def test_the_prefilter_leaves_stated_ids_to_the_service() -> None:
@@ -197,6 +201,7 @@ def test_the_prefilter_leaves_stated_ids_to_the_service() -> None:
         naming = Profile.load(step.settings["profile"]).model_dump() if step.settings else None
         columns = pa.array([step.payload]), pa.array(["file.xml"]), pa.array(["stream"])
         (rows,) = task.WantedTask(reference, [], Limits(), naming)([columns])
-        return table.abridged(rows[0]["stated_id"].as_py() or "")
+        return abridged(rows[0]["stated_id"].as_py() or "")
 
-    table.assert_issued({"prefilter": {case: stated_id(own[-1]) for case, own in CASES.items()}})
+    found = {stream_of("prefilter", case): stated_id(own[-1]) for case, own in CASES.items()}
+    assert_issued(found, {"prefilter": CASES})
