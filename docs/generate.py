@@ -134,19 +134,40 @@ The keys of the YAML file for `sardonyx serve --config FILE`, and the fields of 
 def service_settings_page() -> str:
     """docs/reference/service-settings.md."""
     from sardonyx.service import settings
+    from sardonyx.service.contracts.settings import ConnectorSettings
 
     parts = [f"# Service settings\n\n{NOTE}\n{SERVICE_SETTINGS}"]
     sections: list[tuple[type[Settings], str]] = [(settings.ServiceSettings, "")]
     for cls, prefix in sections:
-        parts += [f"## `{prefix[:-1]}`\n" if prefix else "## Top level\n", *tables((cls, prefix))]
+        parts.append(f"## `{prefix[:-1]}`\n" if prefix else "## Top level\n")
+        parts += connector_tables(cls, prefix) if issubclass(cls, ConnectorSettings) else tables((cls, prefix))
         for name, item in cls.model_fields.items():
             step = {tuple: "[]", Mapping: ".NAME"}.get(get_origin(item.annotation), "")
             sections.extend(
                 (inner, f"{prefix}{name}{step}.")
-                for inner in (item.annotation, *get_args(item.annotation))
-                if isinstance(inner, type) and issubclass(inner, Settings) and inner is not BrokerSettings
+                for inner in settings_in(item.annotation)
+                if inner is not BrokerSettings
             )
     return "\n".join(parts)
+
+
+def settings_in(annotation: Any) -> Iterator[type[Settings]]:
+    """The classes of settings that a type annotation mentions."""
+    if isinstance(annotation, type) and issubclass(annotation, Settings):
+        yield annotation
+    for inner in get_args(annotation):
+        yield from settings_in(inner)
+
+
+def connector_tables(base: Any, prefix: str) -> Iterator[str]:
+    """A table for each built-in connector of sources or of channels."""
+    from sardonyx.service.contracts import registry
+
+    yield "One key selects the connector. Other packages can [add connectors](../guides/connectors.md).\n"
+    for name in registry.names(base.entry_point_group):
+        if (cls := registry.load(base.entry_point_group, name)).__module__.startswith("sardonyx."):
+            yield f"With `{name}`:\n"
+            yield from tables((cls, prefix))
 
 
 HTTP_API = """\

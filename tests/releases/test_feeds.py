@@ -9,12 +9,9 @@ from pathlib import Path
 import pytest
 
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.connectors.feed.fetching import FeedPool
-from sardonyx.service.connectors.feed.source import FeedReader
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources.memory import Memory
 from tests.releases.writers.feeds import STREAMS, pages
-from tests.support.feeds import serving, stored
+from tests.support.feeds import Poller, serving, stored
 
 FIXTURE = Path(__file__).with_name("fixtures") / "f61aa92" / "feeds" / "sardonyx.db.xz"
 
@@ -40,13 +37,13 @@ def test_only_what_is_new_is_published(old, tmp_path, entries, views, is_expired
         settings = ServiceSettings(data=tmp_path, streams={name: {"profile": STREAMS[name]} for name in STREAMS})
         service = Service(settings)
         before = len(stored(service))
-        async with serving() as site, aclosing(FeedPool(settings)) as pool:
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
             for path, (body, charset) in pages(entries, views).items():
                 site.put(f"/{path}", body, Content_Type=f"text/xml; charset={charset or ''}")
             for stream, url in urls.items():
                 # As a proxy the site answers for the port that the release saw.
                 source = SourceSettings(feed=url, proxy=site.url)
-                await FeedReader(service, pool, Memory(service, source.name, stream), source).look()
+                await Poller(service, stream, source).look()
         new, errors = stored(service)[before:], [each.error for each in service.sources()]
         await service.close()
         assert errors == [None] * len(STREAMS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
 import struct
@@ -26,7 +27,7 @@ from sardonyx.routing.kafka.outbox import route
 from sardonyx.service.connectors.kafka.cluster import Cluster
 from sardonyx.service.connectors.kafka.connection import Connection
 from sardonyx.service.connectors.kafka.reader import Reader
-from sardonyx.service.connectors.kafka.records import read_records
+from sardonyx.service.connectors.kafka.records import message_of
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until
 from tests.support.servers.kafka import Line
@@ -74,8 +75,13 @@ def test_a_header_name_that_is_not_utf8_stops_nothing(admin: Administrator, topi
     forwarded, letter = route(router, received, {})
     assert (forwarded.topic, forwarded.key, letter.topic, letter.key) == ("link.b", b"fine", "dead-letters", b"odd")
     assert "not UTF-8" in json.loads(letter.value)["error"]["message"]
-    (document,), ((kept, refusal),) = read_records(make(tmp_path), received, topic, "shop")
-    assert (document.document_id, kept.payload, refusal.kind) == ("fine", b"<a/>", "invalid_field")
+    service, messages = make(tmp_path), [message_of(each, topic, "shop", ()) for each in received]
+    with asyncio.Runner() as runner:
+        runner.run(service.intake.publish(messages, "shop"))
+        (document,), (refusal,) = service.documents(), service.dead_letters()
+        *_, kept = service.dead_letter_payload(refusal.number)
+        runner.run(service.close())
+    assert (document.document_id, kept, refusal.kind) == ("fine", b"<a/>", "invalid_field")
 
 
 @contextmanager

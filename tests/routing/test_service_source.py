@@ -23,8 +23,7 @@ from sardonyx.kafka.records import Received
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors.kafka import connection, reader
-from sardonyx.service.connectors.kafka.records import read_records
-from sardonyx.service.intake.deduplication import publish
+from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.publishing.identity import fingerprint
 from tests.routing.service_acls import service_acls
 from tests.service.conftest import client_of, make
@@ -225,7 +224,7 @@ def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> 
         service = make(tmp_path)
         await service.publish(Document(name, "<a/>", "shop"))
         records = [Received(name.encode(), value, None, 0, 0) for value in (b"<a/>", b"<b/>")]
-        await publish(service, read_records(service, records, "matched", "shop")[0])
+        await service.intake.publish([message_of(each, "matched", "shop", ()) for each in records], "shop")
         found = [each for _, each in stored(service)]
         await service.close()
         return found

@@ -19,7 +19,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings, outgoing, resolver
 from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources import supervisor as sources
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 from tests.support.feeds import item, rss, run, serving, stored
@@ -33,7 +32,7 @@ async def fetch(feed, **options):
 @asynccontextmanager
 async def polling(folder, feeds):
     service = make(folder, streams={"s": {"sources": feeds}})
-    task = asyncio.create_task(sources.run(service))
+    task = asyncio.create_task(service.stages.supervisor.run())
     try:
         yield service
     finally:

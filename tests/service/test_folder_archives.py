@@ -14,8 +14,8 @@ from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors import folder as folders
 from sardonyx.service.settings import SourceSettings
-from sardonyx.service.sources.memory import Memory
 from tests.support.containers import DTD, DUMP_IDS, DUMPS, FILE_IDS, FILES, SHIP, tarred, zipped
+from tests.support.feeds import folder_poller
 
 
 @contextmanager
@@ -24,7 +24,7 @@ def watched(tmp_path, record=None, profile=None):
     folder = tmp_path / "in"
     folder.mkdir()
     service = Service(ServiceSettings(data=tmp_path / "data", streams={"s": {"profile": profile}}, broker={"dtd": DTD}))
-    reader = folders.FolderReader(service, Memory(service, str(folder), "s"), 1, record)
+    reader = folder_poller(service, "s", folder, record=record)
     with asyncio.Runner() as runner:
 
         def poll(files, age=100):

@@ -9,9 +9,9 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import create_app
-from sardonyx.service.connectors.folder import FolderReader
 from sardonyx.service.sources.memory import Memory
 from tests.service.conftest import make
+from tests.support.feeds import folder_poller
 
 pytestmark = pytest.mark.slow
 
@@ -29,7 +29,7 @@ def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
         assert client.post("/try", data={**fields, "area": "47.6,9.3 20"}).status_code == 200
         for sample in CAP.samples():
             (folder / sample).write_bytes(CAP.sample(sample))
-        reader = FolderReader(service, Memory(service, str(folder), "alerts"), 1)
+        reader = folder_poller(service, "alerts", folder)
         assert client.portal is not None
         for _ in range(3):
             client.portal.call(reader.look)
@@ -41,6 +41,6 @@ def test_every_page_and_a_folder(database: str, tmp_path: Path) -> None:
             "morven-2026-0413",
             "morven-test-2026-05",
         ]
-        assert Memory(service, str(folder), "alerts").items.keys() == set(CAP.samples())
+        assert Memory(service.store, service.clock, str(folder), "alerts").items.keys() == set(CAP.samples())
         for path in PATHS:
             assert client.get(path).status_code == 200, path

@@ -10,12 +10,10 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import create_app
-from sardonyx.service.connectors.folder import FolderReader
-from sardonyx.service.sources.memory import Memory
 from sardonyx.store.reading.queries import Queries
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make
-from tests.support.feeds import atom, rss, run, stored
+from tests.support.feeds import atom, folder_poller, rss, run, stored
 
 INDEX = atom("<id>1</id><link href='/storm'/><severity xmlns='urn:oasis:names:tc:emergency:cap:1.1'>Severe</severity>")
 
@@ -70,7 +68,7 @@ def test_the_log_shows_no_token_of_a_link(tmp_path, caplog):
 def test_a_missing_folder_is_logged_once(tmp_path, caplog):
     async def test():
         service = make(tmp_path / "data")
-        reader = FolderReader(service, Memory(service, str(tmp_path / "gone"), "s"), 1)
+        reader = folder_poller(service, "s", tmp_path / "gone")
         await reader.look()
         await reader.look()
         await service.close()

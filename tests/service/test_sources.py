@@ -20,21 +20,18 @@ from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors import folder as folders
 from sardonyx.service.connectors.feed import source as feeds
-from sardonyx.service.connectors.feed.source import FeedReader
-from sardonyx.service.connectors.folder import FolderReader
-from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.memory import Memory
-from sardonyx.service.sources.supervisor import run as run_sources
 from sardonyx.store import tables
+from sardonyx.store.sources import save
 from tests.service.conftest import soon
-from tests.support.feeds import Site, item, rss, run, stored
+from tests.support.feeds import Poller, Site, folder_poller, item, rss, run, stored
 
 CAP = Profile.load("cap")
 STORM = CAP.sample("storm.xml")
 
 
 def test_each_entry_is_published_once_and_again_when_it_changes(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         service.register(Subscription("copied", "/rss/channel[title = 'News']/item[title = 'B']", stream="s"))
         site.put("/feed", rss(item("2", "B"), item("1")), ETag='"1"')
         assert (await reader.look()).total_seconds() == 60
@@ -47,17 +44,17 @@ def test_each_entry_is_published_once_and_again_when_it_changes(tmp_path: Path) 
         await reader.look()
         assert [each.document_id.partition("#")[0] for each in stored(service)] == ["1", "2", "1", "3"]
         # Another process goes on with what this one knows.
-        again = Memory(service, reader._memory.source_id, "s")
-        assert (again.items, again.etag) == (reader._memory.items, '"2"')
+        again = Memory(service.store, service.clock, reader.memory.source_id, "s")
+        assert (again.items, again.etag) == (reader.memory.items, '"2"')
 
     run(tmp_path, test)
 
 
 def test_what_was_published_before_a_crash_is_not_published_again(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("1"), item("2")), ETag='"1"')
         await reader.look()
-        reader._memory.items, reader._memory.etag = {}, None
+        reader.memory.items, reader.memory.etag = {}, None
         site.put("/feed", rss(item("1"), item("2"), item("3"), title="Others"))
         await reader.look()
         assert [each.document_id.partition("#")[0] for each in stored(service)] == ["2", "1", "3"]
@@ -66,7 +63,7 @@ def test_what_was_published_before_a_crash_is_not_published_again(tmp_path: Path
 
 
 def test_entries_of_feeds_in_other_encodings_keep_their_letters(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         service.register(Subscription("ä", "//item[title = 'Flut am Höllbach']", stream="s"))
         feed = "<?xml version='1.0' encoding='iso-8859-1'?>" + rss(item("1", "Flut am Höllbach"))
         site.put("/feed", feed.encode("iso-8859-1"))
@@ -79,7 +76,7 @@ def test_entries_of_feeds_in_other_encodings_keep_their_letters(tmp_path: Path) 
 
 
 def test_alerts_behind_the_links_of_a_feed_are_the_documents(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("b", link="/gone.xml"), item("a", link="alerts/storm.xml")), ETag='"1"')
         site.put("/alerts/storm.xml", STORM, Content_Type="application/cap+xml")
         await reader.look()
@@ -105,7 +102,7 @@ def test_alerts_behind_the_links_of_a_feed_are_the_documents(tmp_path: Path) -> 
 
 
 def test_an_entry_whose_link_is_none_keeps_back_no_other(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("b", link="http://[b"), item("a", link="/a.xml")))
         site.put("/a.xml", STORM, Content_Type="application/cap+xml")
         await reader.look()
@@ -116,7 +113,7 @@ def test_an_entry_whose_link_is_none_keeps_back_no_other(tmp_path: Path) -> None
 
 
 def test_links_to_pages_for_people_are_told_and_not_published(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("a", link="/a.html")))
         site.put("/a.html", "<!doctype html><p>Hello", Content_Type="text/html; charset=utf-8")
         await reader.look()
@@ -127,7 +124,7 @@ def test_links_to_pages_for_people_are_told_and_not_published(tmp_path: Path) ->
 
 
 def test_a_url_may_lead_to_the_document_itself(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", STORM)
         await reader.look()
         await reader.look()
@@ -137,7 +134,7 @@ def test_a_url_may_lead_to_the_document_itself(tmp_path: Path) -> None:
 
 
 def test_a_url_that_returns_to_what_it_said_is_published_again(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         for state in ("calm", "alarm", "calm", "alarm", "alarm", "calm"):
             site.put("/feed", f"<state>{state}</state>")
             await reader.look()
@@ -148,7 +145,7 @@ def test_a_url_that_returns_to_what_it_said_is_published_again(tmp_path: Path) -
 
 
 def test_a_feed_that_is_empty_for_a_while_repeats_nothing(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("1"), item("2")))
         await reader.look()
         site.put("/feed", rss())
@@ -156,12 +153,12 @@ def test_a_feed_that_is_empty_for_a_while_repeats_nothing(tmp_path: Path) -> Non
         # The service has deleted the old documents, and another process goes on.
         with service.store.writing() as connection:
             connection.execute(sa.delete(tables.document))
-        reader._memory = Memory(service, reader._memory.source_id, "s")
-        assert reader._memory.present == {}
+        await reader.runner.open()
+        assert reader.memory.present == {}
         site.put("/feed", rss(item("1"), item("2"), item("3")))
         await reader.look()
         assert [each.document_id.partition("#")[0] for each in stored(service)] == ["3"]
-        assert len(reader._memory.present) == 3
+        assert len(reader.memory.present) == 3
 
     run(tmp_path, test)
 
@@ -169,7 +166,7 @@ def test_a_feed_that_is_empty_for_a_while_repeats_nothing(tmp_path: Path) -> Non
 def test_an_alert_that_its_publisher_repairs_is_published(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(feeds, "_REPAIRS", 2)
 
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("a", link="/storm.xml"), item("b", link="/broken.xml")))
         for path in ("/storm.xml", "/broken.xml"):
             site.put(path, STORM[:900], Content_Type="application/cap+xml")
@@ -180,7 +177,7 @@ def test_an_alert_that_its_publisher_repairs_is_published(tmp_path: Path, monkey
             await reader.look()
         assert [each.document_id for each in stored(service)] == ["morven-2026-0412"]
         (letter,) = service.dead_letters()
-        assert (letter.kind, letter.document_id) == ("not_well_formed", f"{reader._memory.source_id[:-5]}/broken.xml")
+        assert (letter.kind, letter.document_id) == ("not_well_formed", f"{reader.memory.source_id[:-5]}/broken.xml")
 
     run(tmp_path, test, "cap")
 
@@ -194,17 +191,17 @@ def test_a_source_goes_on_after_its_memory_could_not_be_written(
     old(folder / "a.xml")
     keep, failures = Memory.keep, iter([OSError("disk full"), OSError("disk full")])
 
-    def fail_at_first(memory: Memory, *given: Any) -> None:
+    def fail_at_first(memory: Memory, *given: Any, **more: Any) -> None:
         if (failure := next(failures, None)) is not None:
             raise failure
-        keep(memory, *given)
+        keep(memory, *given, **more)
 
     monkeypatch.setattr(Memory, "keep", fail_at_first)
-    monkeypatch.setattr(SourceSettings, "seconds", 0.01)
+    monkeypatch.setattr(folders.FolderSettings, "poll_seconds", 0.01)
 
     async def go() -> None:
         service = Service(ServiceSettings(data=tmp_path / "data", streams={"s": {"sources": [{"folder": folder}]}}))
-        reading = asyncio.create_task(run_sources(service))
+        reading = asyncio.create_task(service.stages.supervisor.run())
         await soon(lambda: service.sources() and service.sources()[0].succeeded_at)
         assert [each.document_id for each in stored(service)] == ["a.xml"]
         reading.cancel()
@@ -215,7 +212,7 @@ def test_a_source_goes_on_after_its_memory_could_not_be_written(
 
 
 def test_a_server_in_trouble_is_left_alone_longer_and_longer(tmp_path: Path) -> None:
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", "", 500)
         waits = [(await reader.look()).total_seconds() for _ in range(3)]
         assert 96 <= waits[0] <= 144 < 192 <= waits[1] <= 288 < 384 <= waits[2] <= 576
@@ -235,19 +232,20 @@ def test_a_server_in_trouble_is_left_alone_longer_and_longer(tmp_path: Path) -> 
 def test_a_clock_that_was_set_back_stops_no_feed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a failure and a restart it waits as long as was meant, and not until the former time comes again."""
 
-    class Slept(Exception):
+    class Slept(BaseException):
         pass
 
     async def sleep(seconds: float) -> None:
         raise Slept(seconds)
 
-    async def test(service: Service, reader: FeedReader, _site: Site) -> None:
-        memory = reader._memory
-        memory.failures, memory.checked_at = 1, service.clock.now() + timedelta(hours=1)
-        memory.due_at = memory.checked_at + timedelta(seconds=60)
+    async def test(service: Service, reader: Poller, _site: Site) -> None:
+        checked_at = service.clock.now() + timedelta(hours=1)
+        state = {"failures": 1, "checked_at": checked_at, "due_at": checked_at + timedelta(seconds=60)}
+        await reader.runner.open()
+        save(service.store, reader.runner.name, "s", state, {}, ())
         with monkeypatch.context() as patch, pytest.raises(Slept) as slept:
             patch.setattr(asyncio, "sleep", sleep)
-            await reader.run()
+            await reader.runner.run()
         assert slept.value.args == (60,)
 
     run(tmp_path, test)
@@ -257,7 +255,7 @@ def test_feeds_of_internal_networks_are_refused_unless_allowed(tmp_path: Path, m
     look_up = socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: look_up("127.0.0.1", *rest))
 
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         site.put("/feed", rss(item("1")))
         await reader.look()
         assert site.asked == []
@@ -272,7 +270,7 @@ def watched(tmp_path: Path) -> Iterator[tuple[Path, Callable[[], list[str]]]]:
     folder = tmp_path / "in"
     folder.mkdir()
     service = Service(ServiceSettings(data=tmp_path / "data", streams={"s": {"profile": "cap"}}))
-    reader = FolderReader(service, Memory(service, str(folder), "s"), 1)
+    reader = folder_poller(service, "s", folder)
     with asyncio.Runner() as runner:
 
         def look() -> list[str]:

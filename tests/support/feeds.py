@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -12,8 +13,6 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.connectors.feed.fetching import FeedPool
-from sardonyx.service.connectors.feed.source import FeedReader
 from sardonyx.service.settings import SourceSettings
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.records import StoredDocument
@@ -70,9 +69,33 @@ def stored(service: Service) -> list[StoredDocument]:
     return service.documents(limit=1000)[::-1]
 
 
+class Poller:
+    """Runs one source as the supervisor does, but polls only when it is told to."""
+
+    def __init__(self, service: Service, stream: str, source: SourceSettings) -> None:
+        supervisor = service.stages.supervisor
+        configured = [each for each in supervisor.runners if (each.name, each.stream) == (source.name, stream)]
+        self.runner = configured[0] if configured else supervisor.add(source.name, stream, source)
+
+    @property
+    def memory(self) -> Memory:
+        assert self.runner.memory is not None
+        return self.runner.memory
+
+    async def look(self) -> timedelta:
+        """Poll once; returns the wait until the next poll."""
+        if self.runner.memory is None:
+            await self.runner.open()
+        return timedelta(seconds=await self.runner.read())
+
+
+def folder_poller(service: Service, stream: str, folder: Path, **options: Any) -> Poller:
+    return Poller(service, stream, SourceSettings(folder=folder, **options))
+
+
 def run(
     folder: Path,
-    test: Callable[[Service, FeedReader, Site], Awaitable[None]],
+    test: Callable[[Service, Poller, Site], Awaitable[None]],
     profile: str | None = "rss",
     *,
     host: str = "127.0.0.1",
@@ -88,8 +111,8 @@ def run(
             settings = ServiceSettings(data=folder, streams={"s": {"profile": profile, "sources": [source]}})
             service = Service(settings, clock)
             try:
-                async with aclosing(FeedPool(settings)) as pool:
-                    await test(service, FeedReader(service, pool, Memory(service, source.name, "s"), source), site)
+                async with aclosing(service.stages.supervisor.shared):
+                    await test(service, Poller(service, "s", source), site)
             finally:
                 await service.close()
 

@@ -79,6 +79,7 @@ MOVED = {
     "service.sources.publishing": "service.intake.deduplication",
     "service.sources.records": "service.connectors.kafka.records",
     "service.sources.topics": "service.connectors.kafka.source",
+    "service.sources.upgrade": "service.connectors.feed.upgrade",
     "service.subscriptions": "service.publishing.subscriptions",
     "service.summary": "service.console.summary",
     "service.tenants.engine": "service.publishing.join_engine",

@@ -60,7 +60,7 @@ NAMES: dict[str, dict[str, tuple[str, str]]] = {
     "sardonyx.service.delivery": {"Delivery": ("service.delivery.dispatcher:Dispatcher", "Service.delivery")},
     "sardonyx.service.publishing": _moved("service.publishing.publisher", "BusyError Publisher"),
     "sardonyx.service.tenants.quotas": _moved("service.tenants.throttle", "Throttle ThrottledError"),
-    "sardonyx.service.sources": _moved("service.sources.supervisor", "run"),
+    "sardonyx.service.sources": _adapted("sources", run="create_app"),
     "sardonyx.service.summary": {
         **_moved("store.reading.activity", "Activity activity"),
         **_moved("store.records", "SourceState"),

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 _MOVED = {
     **dict.fromkeys(("joins", "notices", "population", "tenant_joins"), "stages.publishing"),
-    **dict.fromkeys(("changing_endpoints", "channels", "clusters", "disconnected", "exported_up_to"), "stages"),
+    **dict.fromkeys(("changing_endpoints", "channels", "clusters", "exported_up_to"), "stages"),
     **dict.fromkeys(("identity", "open_streams", "site"), "stages"),
+    "disconnected": "stages.supervisor",
 }
 
 

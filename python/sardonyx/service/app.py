@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -20,12 +19,10 @@ from sardonyx.service.access.reconnecting import Reconnecting
 from sardonyx.service.api.shortcut import Shortcut
 from sardonyx.service.problems import ProblemDetails, add_handlers
 from sardonyx.service.service import Service
-from sardonyx.service.sources import supervisor
 
 __all__ = ["create_app"]
 
 _ABOUT = "Publish XML documents, and subscribe to those that a query selects."
-_log = logging.getLogger("sardonyx")
 
 
 def create_app(service: Service) -> FastAPI:
@@ -34,23 +31,20 @@ def create_app(service: Service) -> FastAPI:
     @asynccontextmanager
     async def lifespan(_app: FastAPI) -> AsyncIterator[None]:
         await service.start()
-        await asyncio.to_thread(supervisor.retire_others, service)
-        tasks: list[asyncio.Task[Any]] = [asyncio.create_task(supervisor.run(service))]
-        if service.stages.site is not None:
+        stages = service.stages
+        if stages.site is not None:
             from sardonyx.service import site  # needs the extra `kafka`
 
-            tasks.append(asyncio.create_task(site.run(service, service.stages.site)))
-        for task in tasks:
-            task.add_done_callback(_log_failure)
+            stages.supervisor.runners += site.runners(stages, stages.site)
+        await asyncio.to_thread(stages.supervisor.retire_others)
+        following = asyncio.create_task(stages.supervisor.run())
         standing_down = asyncio.create_task(service.stood_down.wait())
-        standing_down.add_done_callback(lambda done: done.cancelled() or [task.cancel() for task in tasks])
-        tasks.append(standing_down)
+        standing_down.add_done_callback(lambda _: following.cancel())
         try:
             yield
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            standing_down.cancel()
+            await asyncio.gather(standing_down, following, return_exceptions=True)
             await service.close()
 
     app = FastAPI(
@@ -72,11 +66,6 @@ def create_app(service: Service) -> FastAPI:
     app.add_middleware(Reconnecting)
     _complete_description(app)
     return app
-
-
-def _log_failure(task: asyncio.Task[Any]) -> None:
-    if not task.cancelled() and (error := task.exception()) is not None:
-        _log.error("sources ended, and are not read until the service is restarted: %s", error, exc_info=error)
 
 
 def _complete_description(app: FastAPI) -> None:

@@ -12,13 +12,11 @@ from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
 
 import yaml
-from pydantic import AfterValidator, BeforeValidator, Field, HttpUrl, SerializeAsAny, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, HttpUrl, SerializeAsAny, WithJsonSchema, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
-from sardonyx.inputs.documents import check_record
-from sardonyx.inputs.feeds.links import public_url
-from sardonyx.service.connectors.kafka.settings import ClustersByName, is_topic
+from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.contracts.transports import ChannelSettings
 from sardonyx.service.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
@@ -29,86 +27,14 @@ from sardonyx.system.locations import local_path
 __all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
 
 _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
-
-
-class SourceSettings(Settings, frozen=True):
-    """Where the documents of a stream come from: a feed, a folder or a Kafka topic.
-
-    >>> SourceSettings(feed="https://example.org/alerts.rss").seconds
-    60.0
-    """
-
-    feed: str | None = Field(default=None, repr=False, description="The URL of a feed, a document or an archive.")
-    folder: _Folder | None = Field(default=None, description="A folder whose new files are documents.")
-    kafka: str | None = Field(default=None, description="For a Kafka topic: the name of its cluster in `kafka`.")
-    topic: str | None = Field(default=None, description="The topic, whose records are documents.")
-    group: str | None = Field(
-        default=None,
-        min_length=1,
-        description="The consumer group for its offsets. By default `sardonyx-service-ID-STREAM`.",
-    )
-    record: str | None = Field(default=None, description="For a folder of dumps: the element that is one document.")
-    every_seconds: float | None = Field(
-        default=None, ge=1, description="The polling interval in seconds. By default 60 for a feed, 1 for a folder."
-    )
-    repair: bool = Field(default=True, description="Whether a feed that is not well-formed is repaired.")
-    ignore_counters: bool = Field(
-        default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
-    )
-    headers: Mapping[str, str] = Field(
-        default_factory=dict, repr=False, description="Request headers, sent only to the origin of `feed`."
-    )
-    proxy: str | None = Field(
-        default=None, repr=False, description="The URL of an HTTP proxy for a feed and its links."
-    )
-    ca_file: Path | None = Field(default=None, description="PEM certificates to trust, besides those of the system.")
-
-    @model_validator(mode="after")
-    def _check(self) -> Self:
-        if self.kafka is not None:
-            if not is_topic(self.topic or ""):
-                raise SettingsError(f"source {self.name}: it needs a topic of letters, digits, '.', '_', '-'")
-            if self.model_dump(exclude_defaults=True).keys() - {"kafka", "topic", "group"}:
-                raise SettingsError(f"source {self.name}: only topic and group go with kafka")
-        elif self.feed is None and self.folder is None:
-            raise PydanticCustomError("source", "It must have either a feed or a folder, or kafka and a topic")
-        elif self.topic or self.group:
-            raise SettingsError(f"source {self.name}: topic and group need kafka, the name of a cluster")
-        # Pydantic's errors would quote the input, with its secrets.
-        if self.record is not None and check_record(self.record) and self.folder is None:
-            raise SettingsError(f"source {self.name}: it must have a folder, for record")
-        if self.folder is not None and (self.feed is not None or self.headers or self.proxy or self.ca_file):
-            raise SettingsError(
-                f"source {self.name}: it must have either a feed or a folder; headers, proxy and ca_file need a feed"
-            )
-        if self.proxy is not None and not re.fullmatch(r"https?://[^/?#\s]+/?", self.proxy):
-            raise SettingsError(f"source {self.name}: proxy must be like http://host:3128, a password percent-encoded")
-        for name, value in self.headers.items():
-            if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII) or not value.isprintable():
-                raise SettingsError(f"source {self.name}: the header {name!r} has a character that HTTP forbids")
-        return self
-
-    def __hash__(self) -> int:
-        return hash((self.feed, self.folder, self.topic))
-
-    @property
-    def name(self) -> str:
-        """What it is called in the store, the console and metrics: its path, topic, or URL without credentials."""
-        if self.kafka is not None:
-            return f"kafka:{self.kafka}/{self.topic or ''}"
-        return public_url(self.feed) if self.feed else str((self.folder or Path()).absolute())
-
-    @property
-    def seconds(self) -> float:
-        """The polling interval in seconds."""
-        return self.every_seconds or (1.0 if self.feed is None else 60.0)
+_Source = Annotated[SerializeAsAny[SourceSettings], WithJsonSchema({"type": "object"})]
 
 
 class StreamSettings(Settings, frozen=True):
     """A stream: the format of its documents, where they come from, and how long they are kept."""
 
     profile: str | None = Field(default=None, description="The format of its documents, such as `cap`.")
-    sources: tuple[SourceSettings, ...] = Field(default=(), description="Where documents come from, besides the API.")
+    sources: tuple[_Source, ...] = Field(default=(), description="Where documents come from, besides the API.")
     keep_days: float | None = Field(default=30, gt=0, description="Retention of documents, in days. `null`: unlimited.")
     unwrap: bool | None = Field(
         default=None,
@@ -168,7 +94,7 @@ def _public_url(value: str) -> str:
     raise PydanticCustomError("url", "It must be like https://example.org/alerts, without user, query or fragment")
 
 
-def _channel_names(channels: object) -> object:
+def _check_channels(channels: object) -> object:
     """Refuse what pydantic would refuse by quoting it: URLs hold credentials."""
     if not isinstance(channels, Mapping):
         raise SettingsError("channels must be a mapping, such as {mail: {url: ...}}")
@@ -177,6 +103,22 @@ def _channel_names(channels: object) -> object:
     return channels
 
 
+def _check_clusters(clusters: object) -> object:
+    """Refuse what pydantic would refuse by quoting it."""
+    if not isinstance(clusters, Mapping):
+        raise SettingsError("kafka must be a mapping, such as {main: {bootstrap.servers: ...}}")
+    for name, cluster in clusters.items():
+        if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9_-]{1,100}", name):
+            raise SettingsError("kafka: the name of a cluster may have letters, digits, '_', '-'")
+        if not isinstance(cluster, Mapping) or "bootstrap.servers" not in cluster:
+            raise SettingsError(f"kafka.{name} must be a mapping of librdkafka's settings, with bootstrap.servers")
+        for key, value in cluster.items():
+            if not isinstance(key, str) or not isinstance(value, str | int | float):
+                raise SettingsError(f"kafka.{name}.{key} must be a text, a number, true or false")
+    return clusters
+
+
+_Clusters = Annotated[Mapping[str, Mapping[str, str | int | float | bool]], BeforeValidator(_check_clusters)]
 _DEFAULT_STREAM = StreamSettings()
 
 
@@ -238,10 +180,10 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
-    channels: Annotated[Mapping[str, SerializeAsAny[ChannelSettings]], BeforeValidator(_channel_names)] = Field(
+    channels: Annotated[Mapping[str, SerializeAsAny[ChannelSettings]], BeforeValidator(_check_channels)] = Field(
         default_factory=dict, description="Mail, chat and push services, and Kafka topics, by name."
     )
-    kafka: ClustersByName = Field(
+    kafka: _Clusters = Field(
         default_factory=dict,
         repr=False,
         description="Kafka clusters by name, each with settings of librdkafka. `${NAME}` is an environment variable.",
@@ -269,27 +211,12 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         return self
 
     @model_validator(mode="after")
-    def _clusters_exist(self) -> Self:
-        users = {f"source {each.name}": each.kafka for stream in self.streams.values() for each in stream.sources}
-        for user, cluster in users.items():
-            if cluster not in (None, *self.kafka):
-                raise SettingsError(f"{user}: the setting kafka has no cluster {cluster!r}")
-        return self
-
-    @model_validator(mode="after")
-    def _channels_fit(self) -> Self:
+    def _connectors_fit(self) -> Self:
         for name, channel in self.channels.items():
             channel.check_in(name, self)
-        return self
-
-    @model_validator(mode="after")
-    def _groups_differ(self) -> Self:
-        readers: dict[tuple[str, str], str] = {}
         for name, stream in self.streams.items():
-            for each in stream.sources:
-                # With shared offsets, one would continue after records that only the other has read.
-                if each.group and (other := readers.setdefault((each.name, each.group), name)) != name:
-                    raise SettingsError(f"source {each.name}: the streams {other!r} and {name!r} need a group each")
+            for source in stream.sources:
+                source.check_in(name, self)
         return self
 
     @property

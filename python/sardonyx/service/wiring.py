@@ -18,6 +18,7 @@ from sardonyx.service.metrics import Metrics
 from sardonyx.service.publishing.remarks import Remarks
 from sardonyx.service.publishing.stage import Publishing
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sources.supervisor import Supervisor
 from sardonyx.service.tenants.keys import Keys, read_key_file
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import suspension
@@ -63,6 +64,7 @@ class Stages:
         population = self.publishing.population
         self.intake = Intake(store, settings, self.publishing)
         self.remarks = Remarks(population.streams)
+        self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
         self.facts = FactsReader(store, self.tenants, population)
@@ -70,8 +72,6 @@ class Stages:
         tell = self.publishing.notices.about_endpoint
         self.delivery = Dispatcher(store, self.log, clock, self.channels, tell, self.metrics.answered)
 
-        self.disconnected: set[object] = set()
-        """The Kafka sources and parts of the site's link that do not work at present."""
         self.exported_up_to: int | None = None
         """With a site, the number of the last document that retention may delete."""
         self.open_streams = 0

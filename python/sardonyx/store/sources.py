@@ -63,11 +63,6 @@ def set_followed(store: Store, is_followed: Callable[[str, str], bool], now: dat
     return ended
 
 
-def refuse(store: Store, stream: str, letters: Iterable[DeadLetter]) -> None:
-    """Write the dead letters of files or members that gave no payload; each once, however often it comes."""
-    quarantine_all(store, [(Document(letter.document_id or "", None, stream), letter) for letter in letters])
-
-
 def quarantine_all(store: Store, refused: Iterable[tuple[Document, DeadLetter]]) -> None:
     """Write dead letters that keep their documents; each once, however often it comes."""
     with store.writing() as connection:

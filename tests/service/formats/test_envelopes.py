@@ -9,12 +9,9 @@ from fastapi.testclient import TestClient
 
 from sardonyx.profiles import Profile
 from sardonyx.service import Service
-from sardonyx.service.connectors.feed.source import FeedReader
-from sardonyx.service.connectors.folder import FolderReader
-from sardonyx.service.sources.memory import Memory
 from tests.service.conftest import client_of, make
 from tests.service.formats.conftest import STREAMS, Driver
-from tests.service.test_sources import Site, run, stored
+from tests.support.feeds import Poller, Site, folder_poller, run, stored
 from tests.support.formats import FAR, HEADER, HERE, NEAR, SBDH, alert, atom, cancel, edxl, invoice, sbdh, statement
 
 ROUTED = "/h:*[.//h:Receiver = 'harbour']"
@@ -52,7 +49,7 @@ def test_each_alert_has_its_own_area_and_other_content_is_reported(driver: Drive
 def test_a_feed_publishes_each_alert_once(tmp_path: Path, kind: str) -> None:
     wrap = {"edxl": edxl, "atom": atom}[kind]
 
-    async def test(service: Service, reader: FeedReader, site: Site) -> None:
+    async def test(service: Service, reader: Poller, site: Site) -> None:
         for alerts in ([alert("a")], [cancel("c", "b"), alert("b"), alert("a")]):
             site.put("/feed", wrap(*alerts))
             await reader.look()
@@ -76,7 +73,7 @@ def test_folders(driver: Driver, tmp_path: Path, stream: str, payload: str, quer
     file.parent.mkdir()
     file.write_text(payload)
     os.utime(file, (1, 1))
-    driver.run(FolderReader(driver.service, Memory(driver.service, str(file.parent), stream), 1).look())
+    driver.run(folder_poller(driver.service, stream, file.parent).look())
     assert driver.received("s") == [name]
 
 

@@ -97,7 +97,7 @@ def test_a_site_s_interests_take_every_document_that_a_look_up_may_match(shop, t
     random, oracle = Random(4), Oracle(shop)
     payloads = [random_order(random) for _ in range(30)]
     service = make(tmp_path, lookups={name: {"query": LOOKUPS[name], "database": str(shop)} for name in LOOKUPS})
-    wanted, left_out = Wanted(service, "service "), 0
+    wanted, left_out = Wanted(service.stages, "service "), 0
     try:
         for _ in range(40):
             query, site = random_filter(random), Broker()

@@ -399,11 +399,7 @@ class Account(Queries):
 
     def sources(self) -> list[SourceState]:
         """All feeds and folders that were read, with the times of their last poll, also if that was not stored."""
-        states = super().sources()
-        for at, each in enumerate(states):
-            if times := self.stages.intake.quiet_polls.get((each.source_id, each.stream)):
-                states[at] = replace(each, checked_at=times[0], succeeded_at=times[0], due_at=times[1])
-        return states
+        return self.stages.supervisor.with_quiet_polls(super().sources())
 
     def api_keys(self, after: int = 0, limit: int | None = None) -> list[Key]:
         """Its valid API keys, oldest first, after the number `after`; for the operator also those of tenants."""

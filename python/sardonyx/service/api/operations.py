@@ -53,8 +53,7 @@ def _obstacle(service: Service) -> str | None:
 
 
 def _lesser_faults(service: Service) -> Iterator[str]:
-    if service.stages.disconnected:
-        yield "a link to Kafka is down or still connecting; the console's overview has the cause"
+    yield from service.stages.supervisor.faults()
     yield from map(str, service.log.stalls.stuck())
     if (seconds := service.log.held_seconds()) >= service.log.stalls.limit_seconds:
         yield f"an open transaction has held notifications back for {seconds:.0f} s; the log names its process"

@@ -1,32 +1,30 @@
-"""`FolderReader`: publishes the files that appear in a folder, each once and whole."""
+"""`FolderSource`: yields the files that appear in a folder, each once and whole."""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
-import logging
 import os
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from datetime import timedelta
-from typing import IO
+from collections.abc import AsyncGenerator, Generator, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Annotated, Any
+
+from pydantic import AfterValidator, Field
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.documents import FileReader, Item
-from sardonyx.model import DeadLetter, Document
-from sardonyx.service.intake.deduplication import document_of, documents_of, last_number, publish
-from sardonyx.service.service import Service
-from sardonyx.service.sources.error_log import ErrorLog
-from sardonyx.service.sources.memory import Memory
-from sardonyx.service.sources.upgrade import not_published_whole
-from sardonyx.store import sources
+from sardonyx.inputs.documents import FileReader, Item, check_record
+from sardonyx.model import DeadLetter
+from sardonyx.service.contracts.messages import FILES, Message
+from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
+from sardonyx.service.sources.context import Context
 from sardonyx.system.folders import below
+from sardonyx.system.locations import local_path
 
-__all__ = ["FolderReader"]
+__all__ = ["FolderSettings", "FolderSource"]
 
-_logger = logging.getLogger("sardonyx")
 _SETTLED_SECONDS = 2.0
 """A file that changed so lately may still be written."""
 _PATIENCE_SECONDS = 60.0
@@ -35,6 +33,34 @@ _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
 _DOCUMENT_BYTES = 4096
 """What a document counts beside its payload."""
+
+
+class FolderSettings(SourceSettings, frozen=True):
+    """A folder that is polled."""
+
+    shares_state = True
+
+    folder: Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))] = Field(
+        description="A folder whose new files are documents."
+    )
+    record: Annotated[str, AfterValidator(check_record)] | None = Field(
+        default=None, description="For a folder of dumps: the element that is one document."
+    )
+    every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 1 second.")
+
+    @property
+    def name(self) -> str:
+        """The absolute path."""
+        return str(self.folder.absolute())
+
+    @property
+    def poll_seconds(self) -> float:
+        """The polling interval."""
+        return self.every_seconds or 1.0
+
+    def source(self, context: Any) -> Source:
+        """The source that polls the folder."""
+        return FolderSource(self, context)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,15 +86,12 @@ class _Unfinished:
 class _Batch:
     """What is published together: many small files, or a part of a large one."""
 
-    documents: list[Document] = field(default_factory=list)
-    since: list[int] = field(default_factory=list)
-    """See `publish`."""
-    letters: list[DeadLetter] = field(default_factory=list)
+    messages: list[Message] = field(default_factory=list)
     marks: dict[str, str] = field(default_factory=dict)
     """Size, time and hash of the files that end in this batch."""
 
 
-class FolderReader:
+class FolderSource(Source):
     """Looks at a folder and the folders in it again and again. Files stay where they are.
 
     A file is published when it is well-formed, so that nobody sees half of one. If it changes later, it is published
@@ -76,57 +99,33 @@ class FolderReader:
     programs write there what they rename when it is complete.
     """
 
-    def __init__(self, service: Service, memory: Memory, every_seconds: float, record: str | None = None) -> None:
-        self._service = service
-        self._memory = memory
-        self._every = timedelta(seconds=every_seconds)
-        self._reader = FileReader.of(record, service.settings.broker.dtd, service.settings.broker.limits)
+    duplicates_advice = None
+
+    def __init__(self, settings: FolderSettings, context: Context) -> None:
+        broker = context.shared.settings.broker
+        self._intake, self._memory = context.shared.intake, context.memory
+        self._reader = FileReader.of(settings.record, broker.dtd, broker.limits)
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
-        self._broker = Broker(service.settings.broker)
-        self._errors = ErrorLog(memory.source_id, memory.stream, service.clock)
-        self._look_seconds = 0.0
-        """How long it took to find out what is new, without publishing it."""
+        self._broker = Broker(broker)
         self._fault: str | None = None
         """Which file could not be read at this look, and why."""
 
-    async def run(self) -> None:
-        """Look at it until this is cancelled."""
-        while True:
-            await self.look()
-            # Looking at a very large folder takes a while, and must not keep a processor busy.
-            await asyncio.sleep(max(self._every.total_seconds(), 10 * self._look_seconds))
-
-    async def look(self) -> None:
-        """Publish the files that are new and complete."""
-        known, items, error = self._memory.items, self._memory.present, None
-        self._fault = None
-        try:
-            started = time.monotonic()
-            found, error = await asyncio.to_thread(self._files)
-            still = {name: known[name] for name in found if name in known}
-            items = still if error is None else items | still
-            new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
-            self._look_seconds = time.monotonic() - started
-            batches = self._batches(new)
-            while new and (batch := await asyncio.to_thread(next, batches, None)):
-                items |= await self._publish(batch)
-            error = error or self._fault
-        except OSError as failure:
-            error = str(failure)
-        except Exception as failure:
-            _logger.exception("reading the folder %s failed", self._memory.source_id)
-            error = f"{type(failure).__name__}: {failure}"
-        self._errors.note(error)
-        await asyncio.to_thread(self._memory.keep, items, error, self._every)
-
-    async def _publish(self, batch: _Batch) -> dict[str, str]:
-        """Publish a batch; returns the marks of its files."""
-        await publish(self._service, batch.documents, since=batch.since)
-        if batch.letters:
-            await asyncio.to_thread(sources.refuse, self._service.store, self._memory.stream, batch.letters)
-        last = await asyncio.to_thread(last_number, self._service)
-        return {name: f"{mark} {last}" for name, mark in batch.marks.items()}
+    async def batches(self) -> AsyncGenerator[Batch, None]:
+        """The files that are new and complete."""
+        known, started, self._fault = self._memory.items, time.monotonic(), None
+        found, error = await asyncio.to_thread(self._files)
+        new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
+        # Looking at a very large folder takes a while, and must not keep a processor busy.
+        self.delay_seconds = 10 * (time.monotonic() - started)
+        yield Batch(marks={name: known[name] for name in found if name in known})
+        batches = self._batches(new)
+        while new and (batch := await asyncio.to_thread(next, batches, None)):
+            yield Batch(batch.messages, policy=FILES)
+            last = await asyncio.to_thread(self._intake.last_number)
+            yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()}, problem=self._fault)
+        if error is not None:
+            raise SourceError(error)  # the files that could not be seen stay remembered
 
     def _files(self) -> tuple[Mapping[str, _File], str | None]:
         """All files by name, and what cannot be looked into."""
@@ -185,7 +184,7 @@ class FolderReader:
                 for item in kept or self._reader.items(opened, file.path):
                     # The unchanged members and records of a changed file are duplicates.
                     since = int(number or 0) if published and not item.suffix else 0
-                    self._add(file.name + item.suffix, item.payload, since)
+                    self._batch.messages.append(_message(file.name + item.suffix, item.payload, since))
                     yield _size(item)
         del self._unfinished[file.name]
         self._batch.marks[file.name] = f"{file.mark} {content}"
@@ -208,23 +207,18 @@ class FolderReader:
         if isinstance(last.payload, DocumentError):
             return False
         try:
-            for document in [] if last.suffix else documents_of(self._service, self._memory.stream, last.payload, "-"):
+            whole = Message(last.payload, "-")
+            for document in [] if last.suffix else self._intake.read(whole, self._memory.stream, FILES):
                 self._broker.match(document)
         except DocumentError:
             return False
         return True
 
-    def _add(self, name: str, payload: bytes | DocumentError, since: int) -> None:
-        if isinstance(payload, DocumentError):
-            self._batch.letters.append(replace(DeadLetter.of(payload), document_id=name))
-            return
-        try:
-            documents = documents_of(self._service, self._memory.stream, payload, name)
-        except DocumentError:  # publishing makes it a dead letter that keeps the payload
-            documents = [document_of(payload, None, name, self._memory.stream)]
-        documents = not_published_whole(self._service, self._memory.stream, name, payload, documents)
-        self._batch.documents += documents
-        self._batch.since += [since] * len(documents)
+
+def _message(name: str, payload: bytes | DocumentError, since: int) -> Message:
+    if isinstance(payload, DocumentError):
+        return Message(None, name, fault=DeadLetter.of(payload))
+    return Message(payload, name, since=since)
 
 
 def _mark(status: os.stat_result) -> str:

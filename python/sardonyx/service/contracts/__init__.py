@@ -1,1 +1,21 @@
-"""What a connector implements, and what the service promises it."""
+"""What a connector implements, and what the service promises it. Other packages import these names from here."""
+
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.contracts.messages import Message
+from sardonyx.service.contracts.sources import Batch, Source, SourceContext, SourceError, SourceSettings
+from sardonyx.service.contracts.transports import ChannelSettings, Outcome, OutgoingMessage, Transport, TransportContext
+
+__all__ = [
+    "Backoff",
+    "Batch",
+    "ChannelSettings",
+    "Message",
+    "Outcome",
+    "OutgoingMessage",
+    "Source",
+    "SourceContext",
+    "SourceError",
+    "SourceSettings",
+    "Transport",
+    "TransportContext",
+]

@@ -15,7 +15,11 @@ __all__ = ["Group", "load", "names"]
 
 Group = Literal["sardonyx.sources", "sardonyx.transports"]
 
-_SOURCES: dict[str, str] = {}
+_SOURCES = {
+    "feed": "sardonyx.service.connectors.feed.settings:FeedSettings",
+    "folder": "sardonyx.service.connectors.folder:FolderSettings",
+    "kafka": "sardonyx.service.connectors.kafka.settings:TopicSettings",
+}
 
 _TRANSPORTS = {
     "url": "sardonyx.service.connectors.apprise.transport:AppriseChannelSettings",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, ClassVar, Self
@@ -50,17 +51,17 @@ class ConnectorSettings(Settings, frozen=True):
             raise _unquoted(f"it must be a mapping with the key of a connector: {cls._installed()}")
         if ConnectorSettings in cls.__bases__:
             if (own := cls._class_for(given)) is None:
-                keys = ", ".join(map(str, given)) or "none"
+                keys = ", ".join(map(_shown, given)) or "none"
                 raise _unquoted(f"none of its keys ({keys}) names a connector; installed are {cls._installed()}")
             return own.model_validate(given)
         unknown = [key for key in given if key not in cls._keys()]
         try:
             settings = validate({key: value for key, value in given.items() if key not in unknown})
         except ValidationError as error:
-            also = f"; {unknown[0]} is not a setting" if unknown else ""
+            also = f"; {_shown(unknown[0])} is not a setting" if unknown else ""
             raise _unquoted(cls._complaint(error, may_quote=False) + also) from None
         if unknown:
-            raise settings._refusal(settings._advice(unknown[0]))
+            raise settings._refusal(settings._advice(_shown(unknown[0])))
         return settings
 
     def _advice(self, unknown: str) -> str:
@@ -105,6 +106,11 @@ class ConnectorSettings(Settings, frozen=True):
     @classmethod
     def _installed(cls) -> str:
         return ", ".join(registry.names(cls.entry_point_group))
+
+
+def _shown(key: object) -> str:
+    """A slip in YAML can turn a URL with its password into a key."""
+    return str(key) if re.fullmatch(r"[\w.-]{1,40}", str(key)) else "***"
 
 
 def _unquoted(reason: str) -> PydanticCustomError:

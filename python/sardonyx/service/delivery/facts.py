@@ -49,7 +49,7 @@ class FactsReader:
         is_shared = owner.scope.tenant is None or notification.stream in owner.scope.tenant.streams
         profile = self._population.profile(notification.stream) if is_shared else None
         is_known = profile is not None or any(
-            each.feed for each in streams.settings.stream(notification.stream).sources
+            each.connector == "feed" for each in streams.settings.stream(notification.stream).sources
         )
         if not is_known:
             return _UNKNOWN

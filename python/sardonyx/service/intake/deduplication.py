@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.model import Document
-from sardonyx.service.contracts.messages import ENTRIES, FILES, Message, Policy
-from sardonyx.service.publishing.identity import Incoming, ProfileOf, disambiguate, facts_of, fingerprint, shortened
+from sardonyx.service.contracts.messages import Policy
+from sardonyx.service.publishing.identity import Incoming, ProfileOf, disambiguate, facts_of, fingerprint
 from sardonyx.service.publishing.references import UNSTORED, References
 from sardonyx.store.documents import LONGEST_NAME
 from sardonyx.store.lookup import Found, Lookup
@@ -91,39 +90,3 @@ def not_published_whole(
         if facts is not None and facts.document_id and each.payload not in published:
             add(lookup.by_stated_id(stream, facts.sender, facts.document_id, UNSTORED))
     return [each for each in contents if each.payload not in published]
-
-
-# The calls of connectors that do not yet hand over messages.
-
-
-def document_of(payload: bytes | str, facts: Any, name: str, stream: str) -> Document:
-    """A document with the id and time that it says; without an id it is called `name`."""
-    return Document(shortened((facts and facts.document_id) or name), payload, stream, facts and facts.timestamp)
-
-
-def documents_of(service: Any, stream: str, payload: bytes | str, name: str) -> Any:
-    """See `Intake.read`."""
-    return service.intake.read(Message(payload, name), stream, FILES)
-
-
-def embedded(service: Any, stream: str, entry: bytes | str, name: str) -> Any:
-    """See `Intake.read_embedded`."""
-    return service.intake.read_embedded(entry, name, stream)
-
-
-def last_number(service: Any) -> Any:
-    """See `Intake.last_number`."""
-    return service.intake.last_number()
-
-
-async def publish(
-    service: Any, documents: Any, *, since: Any = (), has_final_ids: bool = False, before: Any = None
-) -> None:
-    """See `Intake.publish`."""
-    given = [
-        Message(each.payload, each.document_id, stream=each.stream, since=number)
-        if number and not getattr(each, "was_wrapped", False)
-        else each
-        for each, number in zip(documents, since or [0] * len(documents), strict=True)
-    ]
-    await service.intake.publish(given, None, ENTRIES if has_final_ids else FILES, before=before)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from datetime import datetime
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError, InvalidFieldError
@@ -56,8 +55,6 @@ class Intake:
         self._envelopes = EnvelopeMatcher(self._queries, publishing)
         self.profile: Callable[[str | None], Profile | None] = publishing.population.profile
         """Gives the format of a stream, if it has one."""
-        self.quiet_polls: dict[tuple[str, str], tuple[datetime, datetime]] = {}
-        """By source and stream: when a poll found nothing new and was not stored, and when the next is due."""
 
     def read(
         self, message: Message, stream: str | None, policy: Policy, limits: Limits | None = None

@@ -3,52 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from functools import partial
+from collections.abc import Callable
 
-from sardonyx.model import Document
 from sardonyx.service.connectors.kafka.cluster import Site
-from sardonyx.service.connectors.kafka.source import TopicReader
-from sardonyx.service.service import Service
+from sardonyx.service.contracts.sources import Source
 from sardonyx.service.site.exporting import Exporter
+from sardonyx.service.site.receiving import Receiver
 from sardonyx.service.site.registering import Registrar
-from sardonyx.service.site.returning import has_expired
-from sardonyx.service.sources.health import Health
-from sardonyx.store import outbox
+from sardonyx.service.sources.context import Context
+from sardonyx.service.sources.runner import Runner
+from sardonyx.service.wiring import Stages
 
-__all__ = ["run"]
+__all__ = ["runners"]
 
 
-async def run(service: Service, site: Site) -> None:
-    """Register interests, export documents and receive those of others, until this is cancelled."""
-    settings, cluster = site
-    group = f"{settings.group}-service-{service.identity}"
-    receiving, registering, sending = (
-        Health(service, cluster, f"site {settings.site}: {topic}", "")
-        for topic in ("matched", "registrations", "documents")
-    )
-    reader = TopicReader(service, cluster, settings.topic("matched"), group, None)
-    registrar, exporter = Registrar(service, site, group), Exporter(service, site, f"{group}-cursor")
+def runners(stages: Stages, site: Site) -> list[Runner]:
+    """For the supervisor: they receive the documents of others, register interests, and export documents."""
+    group = f"{site.settings.group}-service-{stages.identity}"
     has_offsets = asyncio.Event()
-
-    def note(documents: Sequence[Document]) -> None:
-        outbox.note_received(service.store, documents)
-
-    async def receive() -> None:
-        # What `matched` holds before the first registration was matched for others.
-        await reader.open(skips_history_as=settings.site)
-        has_offsets.set()
-        await reader.read(receiving, note, skips=partial(has_expired, service))
-
-    async def register() -> None:
-        if not await asyncio.to_thread(outbox.has_joined, service.store, settings.site):
-            await has_offsets.wait()
-        await registrar.run(registering)
-
-    try:
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(receiving.retrying(receive))
-            tasks.create_task(registering.retrying(register))
-            tasks.create_task(sending.retrying(lambda: exporter.run(sending)))
-    finally:
-        await asyncio.gather(reader.close(), registrar.close(), exporter.close())
+    parts: dict[str, Callable[[Context], Source]] = {
+        "matched": lambda context: Receiver(context, site, group, has_offsets),
+        "registrations": lambda _: Registrar(stages, site, group, has_offsets),
+        "documents": lambda _: Exporter(stages, site, f"{group}-cursor"),
+    }
+    return [
+        Runner(stages.supervisor.shared, f"site {site.settings.site}: {topic}", "", make, None, "Kafka")
+        for topic, make in parts.items()
+    ]

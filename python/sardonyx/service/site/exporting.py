@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from datetime import UTC, datetime, timedelta
 
 from sardonyx.kafka import clients
@@ -13,11 +13,12 @@ from sardonyx.kafka.records import Record
 from sardonyx.model import DeadLetter
 from sardonyx.routing.records import SERVICE
 from sardonyx.service.connectors.kafka.cluster import Site
-from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS, Connection
+from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS
+from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.connectors.kafka.writer import RecordRefusedError, Writer
-from sardonyx.service.service import Service
-from sardonyx.service.site.returning import mark
-from sardonyx.service.sources.health import Health
+from sardonyx.service.contracts.sources import Batch
+from sardonyx.service.site.receiving import mark
+from sardonyx.service.wiring import Stages
 from sardonyx.store.outbox import Outbox, Outgoing
 
 __all__ = ["Exporter"]
@@ -27,27 +28,27 @@ _POLL_SECONDS = 0.1
 _TICK = timedelta(microseconds=1)
 
 
-class Exporter:
+class Exporter(KafkaLink):
     """Follows the stored documents with a cursor.
 
     Each transaction also commits the cursor as the offset of a group of its own, which tells after a crash whether the
     last one went through.
     """
 
-    def __init__(self, service: Service, site: Site, group: str) -> None:
-        self._service, self._group, self._topic = service, group, site.settings.topic("documents")
-        self._connection = Connection(site.cluster)
+    def __init__(self, stages: Stages, site: Site, group: str) -> None:
+        super().__init__(site.cluster)
+        self._stages, self._group, self._topic = stages, group, site.settings.topic("documents")
         self._writer = Writer(self._connection, group)
         self._consumer: clients.Consumer | None = None
         self._last_arrival = datetime.min.replace(tzinfo=UTC)
 
-    async def run(self, health: Health) -> None:
-        """Export until an error is raised."""
-        call, outbox = self._connection.call, await asyncio.to_thread(Outbox, self._service.store)
+    async def batches(self) -> AsyncGenerator[Batch, None]:
+        """Export until an error is raised. An empty batch reports each step that has worked."""
+        call, outbox = self._connection.call, await asyncio.to_thread(Outbox, self._stages.store)
         await asyncio.to_thread(outbox.recover, *await call(self._open))
         size, checked_at = _MOST, time.monotonic()
         while True:
-            self._service.stages.exported_up_to = outbox.cursor
+            self._stages.exported_up_to = outbox.cursor
             batch = await asyncio.to_thread(outbox.next, size)
             letter = None
             if own := [each for each in batch if each.is_own]:
@@ -66,13 +67,9 @@ class Exporter:
                 checked_at = time.monotonic()
             if batch:
                 await asyncio.to_thread(outbox.advance, batch[-1].number, letter)
-            await health.succeeded()
+            yield Batch()
             if len(batch) < size:
                 await asyncio.sleep(_POLL_SECONDS)
-
-    async def close(self) -> None:
-        """Disconnect."""
-        await self._connection.close(self._disconnect)
 
     def _open(self) -> tuple[int, str]:
         """End what an earlier writer has left open; returns the cursor that Kafka has, and its mark."""
@@ -94,12 +91,12 @@ class Exporter:
         document = outgoing.document
         assert document.arrival is not None
         moment = document.timestamp
-        if moment is None and document.stream not in (self._service.settings.broker.joins.timestamps or {}):
+        if moment is None and document.stream not in (self._stages.settings.broker.joins.timestamps or {}):
             # Documents of one request share their arrival, and FOLLOWED BY needs a strictly later time.
             is_close = timedelta() <= self._last_arrival - document.arrival < timedelta(seconds=1)
             moment = self._last_arrival = self._last_arrival + _TICK if is_close else document.arrival
         headers = {"stream": document.stream, "timestamp": moment and moment.isoformat()}
-        headers[SERVICE] = mark(self._service, document.arrival)
+        headers[SERVICE] = mark(self._stages.identity, document.arrival)
         assert isinstance(document.payload, bytes)
         said = [(name, text.encode()) for name, text in headers.items() if text]
         return Record(self._topic, document.document_id.encode(), document.payload, said)

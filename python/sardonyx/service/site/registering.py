@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 
 from sardonyx.kafka import clients
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.router import SERVICE_PREFIX
 from sardonyx.service.connectors.kafka.cluster import Site
-from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS, Connection
-from sardonyx.service.service import Service
+from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS
+from sardonyx.service.connectors.kafka.source import KafkaLink
+from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.wanted import Wanted
-from sardonyx.service.sources.health import Health
+from sardonyx.service.wiring import Stages
+from sardonyx.store import outbox
 
 __all__ = ["Registrar"]
 
@@ -24,20 +26,26 @@ _READ_SECONDS = 600.0
 _logger = logging.getLogger("sardonyx")
 
 
-class Registrar:
-    """Compares store and topic, so no crash or outage can lose a change. It touches only ids with its own prefix."""
+class Registrar(KafkaLink):
+    """Compares store and topic, so no crash or outage can lose a change. It touches only ids with its own prefix.
 
-    def __init__(self, service: Service, site: Site, group: str) -> None:
+    The registrations stay when the service stops, so that documents wait in `matched`.
+    """
+
+    def __init__(self, stages: Stages, site: Site, group: str, has_offsets: asyncio.Event) -> None:
+        super().__init__(site.cluster)
         self._settings, self._group = site.settings, group
-        self._connection = Connection(site.cluster)
-        self._topic, self._prefix = site.settings.topic("registrations"), f"{SERVICE_PREFIX}{service.identity}:"
-        self._wanted = Wanted(service, self._prefix)
+        self._store, self._has_offsets = stages.store, has_offsets
+        self._topic, self._prefix = site.settings.topic("registrations"), f"{SERVICE_PREFIX}{stages.identity}:"
+        self._wanted = Wanted(stages, self._prefix)
         self._consumer: clients.Consumer | None = None
         self._topic_id, self._offset = "", clients.OFFSET_BEGINNING
         self._registered: set[str] = set()
 
-    async def run(self, health: Health) -> None:
-        """Follow the subscriptions until an error is raised."""
+    async def batches(self) -> AsyncGenerator[Batch, None]:
+        """Follow the subscriptions until an error is raised. An empty batch reports each step that has worked."""
+        if not await asyncio.to_thread(outbox.has_joined, self._store, self._settings.site):
+            await self._has_offsets.wait()
         wanted, call, check_at = self._wanted, self._connection.call, 0.0
         await call(self._disconnect)
         while True:
@@ -52,12 +60,8 @@ class Registrar:
                 await call(self._register, new[start : start + _AT_A_TIME])
             for start in range(0, len(old), _AT_A_TIME):
                 await call(self._unregister, old[start : start + _AT_A_TIME])
-            await health.succeeded()
+            yield Batch()
             await asyncio.sleep(_POLL_SECONDS)
-
-    async def close(self) -> None:
-        """Disconnect. The registrations stay, so that documents wait in `matched`."""
-        await self._connection.close(self._disconnect)
 
     def _read(self) -> set[str]:
         """Read the topic to its end; returns the ids that may differ from what is wanted."""

@@ -12,9 +12,11 @@ import pyarrow as pa
 
 from sardonyx.model import Subscription
 from sardonyx.routing.interests import EVERYTHING, conditions
-from sardonyx.service.service import Service
+from sardonyx.service.publishing.references import References
+from sardonyx.service.wiring import Stages
 from sardonyx.store import outbox
 from sardonyx.store.interests import read_active
+from sardonyx.store.lookup import Lookup
 from sardonyx.subscriptions import tabular
 from sardonyx.subscriptions.lookups import weakened
 
@@ -29,8 +31,8 @@ _logger = logging.getLogger("sardonyx")
 class Wanted:
     """Follows the store. An id is a hash of its filter, so it names no subscriber. For one thread at a time."""
 
-    def __init__(self, service: Service, prefix: str) -> None:
-        self._service, self._prefix = service, prefix
+    def __init__(self, stages: Stages, prefix: str) -> None:
+        self._stages, self._prefix = stages, prefix
         self._version: int | None = None
         self._by_subscription: dict[str, str] = {}
         self._by_profile: dict[str, str] = {}
@@ -46,7 +48,7 @@ class Wanted:
 
     def follow(self) -> set[str]:
         """Apply what has changed in the store; returns the ids that may have come or gone."""
-        if (store := self._service.store).version != self._version:
+        if (store := self._stages.store).version != self._version:
             with store.reading() as connection, read_active(connection, self._version or 0) as changes:
                 for name in changes.removed:
                     self._release(self._by_subscription.pop(name, None))
@@ -54,7 +56,7 @@ class Wanted:
                     self._replace(self._by_subscription, weakened(table))
             while self._by_profile:
                 self._release(self._by_profile.popitem()[1])
-            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._service, changes.area_streams))))
+            self._replace(self._by_profile, tabular.table_of(list(_for_profiles(self._stages, changes.area_streams))))
             self._version = changes.version
         changed, self._changed = self._changed, set()
         return changed
@@ -92,12 +94,14 @@ class Wanted:
                 self._changed.add(name)
 
 
-def _for_profiles(service: Service, area_streams: Sequence[str | None]) -> Iterator[Subscription]:
+def _for_profiles(stages: Stages, area_streams: Sequence[str | None]) -> Iterator[Subscription]:
     """Filters for what may concern subscribers without matching: updates, cancellations and envelopes."""
-    for stream, settings in service.settings.streams.items():
-        if (profile := service.profile(stream)) is None:
+    population = stages.publishing.population
+    references = References(population.streams, Lookup(stages.store))
+    for stream, settings in stages.settings.streams.items():
+        if (profile := population.profile(stream)) is None:
             continue
-        is_followed = service.references.are_followed(stream)
+        is_followed = references.are_followed(stream)
         queries = [*profile.document.references] if is_followed else []
         if is_followed and {stream, None}.intersection(area_streams):
             queries = [EVERYTHING]  # an update without an area has that of its alert, which must be here

@@ -1,62 +1,65 @@
-"""`Health`: retries work that depends on Kafka, and shows how it goes as the state of a source."""
+"""`Health`: counts the failures of a source, and logs its errors and duplicates without repeating them."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
-from datetime import timedelta
-from typing import NoReturn
+from datetime import datetime, timedelta
 
-from sardonyx.service.connectors.kafka.cluster import Cluster
-from sardonyx.service.service import Service
-from sardonyx.service.sources.memory import Memory
+from sardonyx.service.clock import Clock
 
 __all__ = ["Health"]
 
-_LONGEST_PAUSE_SECONDS = 10.0
-_REPORT_SECONDS = 10.0
 _logger = logging.getLogger("sardonyx")
+_ERRORS_INTERVAL = timedelta(hours=1)
+_DUPLICATES_SECONDS = 60.0
 
 
 class Health:
-    """The state of one source in the store, for console and metrics. For one event loop."""
+    """How one source has fared since the service started. For one event loop.
 
-    def __init__(self, service: Service, cluster: Cluster, name: str, stream: str) -> None:
-        self._service, self._cluster, self._name, self._stream = service, cluster, name, stream
-        self._memory: Memory | None = None
-        self._failures = 0
-        self._report_at = 0.0
-        service.disconnected.add(self)
+    A pushed source logs its 1st, 2nd, 4th failure in a row, and so on. Polled sources are many and often fail for days,
+    so each logs at most hourly that it fails, and that some of its entries do.
+    """
 
-    async def retrying(self, work: Callable[[], Awaitable[object]]) -> NoReturn:
-        """Run `work` until cancelled, and start it again after each error."""
-        while True:
-            try:
-                await work()
-            except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
-                self._service.disconnected.add(self)
-                self._failures += 1
-                reason, pause = self._cluster.explain(error), min(self._failures, _LONGEST_PAUSE_SECONDS)
-                if self._failures.bit_count() == 1:
-                    _logger.error("%s: %s; retrying (attempt %d)", self._name, reason, self._failures)
-                await self._report(reason, pause)
-                await asyncio.sleep(pause)
+    def __init__(self, name: str, stream: str, clock: Clock, *, is_pushed: bool) -> None:
+        self.name = name if is_pushed else f"{name} (stream {stream})"
+        self.failures = 0
+        """Failures in a row."""
+        self.is_disconnected = is_pushed
+        """Whether it is a pushed source that fails or is still connecting."""
+        self._clock, self._is_pushed = clock, is_pushed
+        self._logged_at: dict[bool, datetime] = {}
+        self._is_reported = False
+        self._duplicates, self._duplicates_due_at = 0, time.monotonic()
 
-    async def succeeded(self) -> None:
-        """Note that a step has worked."""
-        if self._failures:
-            _logger.warning("%s works again", self._name)
-        self._failures = 0
-        if self in self._service.disconnected or time.monotonic() >= self._report_at:
-            self._service.disconnected.discard(self)
-            await self._report(None, 60)
+    def note(self, error: str | None, *, is_partial: bool = False) -> None:
+        """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too."""
+        has_failed = error is not None and not is_partial
+        self.failures = self.failures + 1 if has_failed else 0
+        self.is_disconnected = self._is_pushed and has_failed
+        if error is None:
+            if self._is_reported:
+                _logger.warning("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
+            self._is_reported = False
+        elif self.is_disconnected:
+            self._is_reported = True
+            if self.failures.bit_count() == 1:
+                _logger.error("%s: %s; retrying (attempt %d)", self.name, error, self.failures)
+        else:
+            now, last = self._clock.now(), self._logged_at.get(is_partial)
+            if last is None or abs(now - last) >= _ERRORS_INTERVAL:
+                self._logged_at[is_partial], self._is_reported = now, True
+                what = "has entries that are not published" if is_partial else "is failing"
+                line = " ".join(error.split())
+                _logger.warning("%s %s: %s; retrying, and logged at most hourly", self.name, what, line)
 
-    async def _report(self, error: str | None, next_seconds: float) -> None:
-        self._report_at = time.monotonic() + _REPORT_SECONDS
-        try:
-            self._memory = self._memory or await asyncio.to_thread(Memory, self._service, self._name, self._stream)
-            await asyncio.to_thread(self._memory.keep, {}, error, timedelta(seconds=next_seconds))
-        except Exception as failure:  # noqa: BLE001  the store may be what failed
-            _logger.warning("the state of %s cannot be saved: %s", self._name, failure)
+    def note_duplicates(self, count: int, advice: str) -> None:
+        """Log how many documents were dropped as duplicates, at most once a minute."""
+        self._duplicates += count
+        if self._duplicates and time.monotonic() >= self._duplicates_due_at:
+            _logger.warning(
+                "%s: duplicates dropped: %d. They have the id and content of stored documents; if they are new events, "
+                "%s", self.name, self._duplicates, advice,
+            )  # fmt: skip
+            self._duplicates, self._duplicates_due_at = 0, time.monotonic() + _DUPLICATES_SECONDS

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
-from sardonyx.service.service import Service
+from sardonyx.service.clock import Clock
 from sardonyx.store import sources
+from sardonyx.store.store import Store
 
 __all__ = ["Memory"]
 
@@ -18,6 +20,7 @@ _KEPT = timedelta(days=7)
 _MOST_GONE = 10_000
 _GONE = " gone "
 """Stands in the store between the mark of such an item and the time since when it is gone, in seconds."""
+_GONE_SINCE = re.compile(rf"{_GONE}(\d{{9,}})$")
 
 
 class Memory:
@@ -27,20 +30,22 @@ class Memory:
     gone from the source.
     """
 
-    def __init__(self, service: Service, source_id: str, stream: str) -> None:
+    def __init__(self, store: Store, clock: Clock, source_id: str, stream: str) -> None:
         self.source_id = source_id
         self.stream = stream
-        self._service = service
-        row, stored = sources.load(service.store, source_id, stream)
-        marks = {item: mark.partition(_GONE) for item, mark in stored.items()}
-        self.items: dict[str, str] = {item: mark for item, (mark, _, _) in marks.items()}
-        self._gone: dict[str, int] = {item: int(since) for item, (_, _, since) in marks.items() if since}
+        self._store, self._clock = store, clock
+        row, self._stored = sources.load(store, source_id, stream)
+        marks = {item: _GONE_SINCE.split(mark, 1) for item, mark in self._stored.items()}
+        self.items: dict[str, str] = {item: parts[0] for item, parts in marks.items()}
+        self._gone: dict[str, int] = {item: int(parts[1]) for item, parts in marks.items() if len(parts) > 1}
         self.etag: str | None = row.etag
         self.last_modified: str | None = row.last_modified
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at
         self.checked_at: datetime | None = row.checked_at
         self.repairs: str | None = row.repairs
+        self.quiet_poll: tuple[datetime, datetime] | None = None
+        """When a poll found nothing new and was not stored, and when the next is due."""
         self._written: tuple[str | None, str | None] = (row.error, row.repairs)
         self._written_at: datetime | None = None
 
@@ -54,21 +59,20 @@ class Memory:
     ) -> None:
         """Write down the items that are published now, all others being gone, and how it went.
 
-        An error that `is_partial` concerns single items, and does not count as a failure of the source.
+        An error that `is_partial` concerns single items, and does not count as a failure of the source. What cannot be
+        written now is written by the next call.
         """
-        now = self._service.clock.now()
-        changed = {item: mark for item, mark in items.items() if self.items.get(item) != mark or item in self._gone}
+        now = self._clock.now()
         all_gone = {item: self._gone.get(item, int(now.timestamp())) for item in self.items.keys() - items.keys()}
         last = sorted(all_gone.items(), key=lambda each: each[1], reverse=True)[:_MOST_GONE]
-        gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
-        changed |= {item: f"{self.items[item]}{_GONE}{since}" for item, since in gone.items() if item not in self._gone}
-        forgotten = all_gone.keys() - gone.keys()
+        self._gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
+        self.items = {**{item: self.items[item] for item in self._gone}, **items}
         self.failures = 0 if error is None or is_partial else self.failures + 1
         self.due_at = now + next_look
-        is_quiet = not changed and not forgotten and error is None and self._written == (None, self.repairs)
-        quiet_polls, key = self._service.intake.quiet_polls, (self.source_id, self.stream)
+        marks = self.items | {item: f"{self.items[item]}{_GONE}{since}" for item, since in self._gone.items()}
+        is_quiet = marks == self._stored and error is None and self._written == (None, self.repairs)
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
-            quiet_polls[key] = (now, self.due_at)
+            self.quiet_poll = (now, self.due_at)
             return
         values: dict[str, Any] = {
             "etag": self.etag,
@@ -81,10 +85,9 @@ class Memory:
         }
         if error is None:
             values["succeeded_at"] = now
-        elif key in quiet_polls:
-            values["succeeded_at"] = quiet_polls[key][0]
-        sources.save(self._service.store, self.source_id, self.stream, values, changed, forgotten)
-        quiet_polls.pop(key, None)
-        self.items = {**{item: self.items[item] for item in gone}, **items}
-        self._gone = gone
+        elif self.quiet_poll is not None:
+            values["succeeded_at"] = self.quiet_poll[0]
+        changed = {item: mark for item, mark in marks.items() if self._stored.get(item) != mark}
+        sources.save(self._store, self.source_id, self.stream, values, changed, self._stored.keys() - marks.keys())
+        self._stored, self.quiet_poll = marks, None
         self._written_at, self._written = now, (error, self.repairs)

@@ -15,9 +15,10 @@ from sardonyx.inputs.feeds.html_text import advertised_feed, is_html
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.fetching import FetchError, Response
-from sardonyx.service.intake.deduplication import document_of, documents_of, fingerprint
-from sardonyx.service.service import Service
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.connectors.feed.settings import FeedSettings
+from sardonyx.service.contracts.messages import FILES, Message
+from sardonyx.service.publishing.identity import fingerprint, shortened
+from sardonyx.service.sources.context import Context
 from sardonyx.settings import Limits
 
 __all__ = ["Contents", "ContentsReader"]
@@ -42,14 +43,14 @@ class Contents:
 class ContentsReader:
     """Reads the responses of one source. Its methods block."""
 
-    def __init__(self, service: Service, stream: str, source: SourceSettings) -> None:
-        self._service = service
-        self._stream = stream
+    def __init__(self, source: FeedSettings, context: Context) -> None:
+        self._intake = context.shared.intake
+        self._stream = context.stream
         self._source = source
-        profile = service.profile(stream)
+        profile = self._intake.profile(self._stream)
         self.linked_format = profile.name if profile is not None and profile.feed is None else None
         """The profile of the documents that entries carry or link to; None if entries are the documents."""
-        limits = service.settings.broker.limits
+        limits = context.shared.settings.broker.limits
         unpacked = min(limits.unpacked_bytes, _UNPACKED_DOCUMENTS * limits.document_bytes)
         self._files = FileReader(limits=limits.model_copy(update={"unpacked_bytes": unpacked}))
         # The configured limits apply to each entry, when it is published.
@@ -87,7 +88,7 @@ class ContentsReader:
             if may_be_feed and self._add_feed(contents, payload, response.url, content_type):
                 return
             decoded = apply_charset(payload, content_type)
-            documents = documents_of(self._service, self._stream, decoded, name + suffix)
+            documents = self._intake.read(Message(decoded, name + suffix), self._stream, FILES)
             contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
             for each in documents:
                 contents.documents[fingerprint(payload if contents.is_document else each.payload or b"")] = each
@@ -105,7 +106,7 @@ class ContentsReader:
                     raise
                 if isinstance(member.payload, bytes):
                     # Publishing it makes a dead letter, with the reason.
-                    broken = document_of(member.payload, None, name + member.suffix, self._stream)
+                    broken = Document(shortened(name + member.suffix), member.payload, self._stream)
                     contents.documents[fingerprint(member.payload)] = broken
                 else:
                     contents.errors.append(f"{name}{member.suffix}: {error}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import ssl
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,18 +18,22 @@ import aiohttp
 
 from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
+from sardonyx.service.connectors.feed.settings import FeedSettings
 from sardonyx.service.resolver import Resolver
-from sardonyx.service.settings import ServiceSettings, SourceSettings
+from sardonyx.service.settings import ServiceSettings
 
 __all__ = ["FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
 
 REQUESTS_PER_HOST = 8
-_WORKERS = 4
+_START_GAP_SECONDS = 0.02
+_HOST_START_GAP_SECONDS = 0.1
 _TIMEOUT = aiohttp.ClientTimeout(total=120, sock_connect=20, sock_read=30)
 _MAX_REDIRECTS = 5
 _ANYWHERE = (IPv4Network("0.0.0.0/0"), IPv6Network("::/0"))
 
 Origin = tuple[str, str, int]
+_ALL: Origin = ("", "", 0)
+"""The key under which the feeds of all hosts are counted."""
 
 
 class FetchError(Exception):
@@ -77,10 +82,24 @@ class FeedPool:
     def __init__(self, settings: ServiceSettings) -> None:
         self.settings = settings
         self.resolver = Resolver()
-        self.workers = asyncio.Semaphore(_WORKERS)
-        """Held while parsing or storing, so that feeds leave threads to the rest of the service."""
+        feeds = [each for stream in settings.streams.values() for each in stream.sources if each.connector == "feed"]
+        self._feeds_by_host = Counter(host for each in feeds for host in (_ALL, origin(each.name)))
+        self._started: Counter[Origin | None] = Counter()
         self._hosts: WeakValueDictionary[Origin, asyncio.Semaphore] = WeakValueDictionary()
         self._connectors: dict[tuple[outgoing.Networks, Path | None], aiohttp.TCPConnector] = {}
+
+    def start_delay(self, source: FeedSettings) -> float:
+        """Seconds until the next feed's first poll: few feeds start at once, many are spread over their interval.
+
+        >>> feeds = [FeedSettings(feed=f"https://{host}.example/") for host in "aaba"]
+        >>> list(map(FeedPool(ServiceSettings(streams={"news": {"sources": feeds}})).start_delay, feeds))
+        [0.0, 0.1, 0.04, 0.2]
+        """
+        host, started, seconds = origin(source.name), self._started, source.poll_seconds
+        overall = started[_ALL] * min(_START_GAP_SECONDS, seconds / max(self._feeds_by_host[_ALL], 1))
+        at_host = started[host] * min(_HOST_START_GAP_SECONDS, seconds / max(self._feeds_by_host[host], 1))
+        started.update((_ALL, host))
+        return max(overall, at_host)
 
     def slot(self, host: Origin) -> asyncio.Semaphore:
         """Held during a request."""
@@ -108,8 +127,7 @@ class FeedPool:
 class Fetcher:
     """Fetches one source's feed and the links in it."""
 
-    def __init__(self, pool: FeedPool, source: SourceSettings) -> None:
-        assert source.feed is not None
+    def __init__(self, pool: FeedPool, source: FeedSettings) -> None:
         self._pool = pool
         self._source = source
         self._origin = origin(source.feed)

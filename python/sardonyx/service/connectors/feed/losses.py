@@ -6,10 +6,11 @@ import logging
 from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
 
-from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
-from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.model import DeadLetter
 from sardonyx.service.clock import Clock
+from sardonyx.service.contracts.messages import Message
+from sardonyx.service.sources.runner import printable
 
 __all__ = ["Losses"]
 
@@ -43,11 +44,15 @@ class Losses:
                     len(now),
                 )
 
-    def abandoned(self, links: Collection[str]) -> list[DeadLetter]:
+    def abandoned(self, links: Collection[str]) -> list[Message]:
         """Dead letters for the failing links that are not among those of the present poll."""
         said = "its entry left the feed before the document could be fetched"
         return [
-            DeadLetter("missing_payload", f"{said}: {_printable(error)}", _printable(split_credentials(link)[0]))
+            Message(
+                None,
+                printable(split_credentials(link)[0], _CHARACTERS),
+                fault=DeadLetter("missing_payload", f"{said}: {printable(error, _CHARACTERS)}"),
+            )
             for link, error in self._failing.items()
             if link not in links
         ]
@@ -55,7 +60,3 @@ class Losses:
     def note_failing(self, errors: Mapping[str, str]) -> None:
         """Take the links that fail at present, once the `abandoned` ones are stored."""
         self._failing = dict(errors)
-
-
-def _printable(text: str) -> str:
-    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(text)[:_CHARACTERS])

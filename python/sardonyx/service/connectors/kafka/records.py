@@ -1,60 +1,33 @@
-"""Kafka records as the documents of streams."""
+"""Kafka records as messages."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Collection
 
-from sardonyx.errors import InvalidFieldError
 from sardonyx.kafka.records import UNREADABLE, UNREADABLE_REASON, Received
-from sardonyx.model import DeadLetter, Document
+from sardonyx.model import DeadLetter
 from sardonyx.routing.records import arrivals
-from sardonyx.service.contracts.messages import MESSAGES, Message
-from sardonyx.service.service import Service
-from sardonyx.store.documents import refusal
+from sardonyx.service.contracts.messages import Message
 
-__all__ = ["read_records"]
+__all__ = ["message_of"]
 
 
-def read_records(
-    service: Service, records: Iterable[Received], topic: str, stream: str | None
-) -> tuple[list[Document], list[tuple[Document, DeadLetter]]]:
-    """The documents to publish, and those to quarantine. `stream` is for records without that header."""
-    documents: list[Document] = []
-    refused: list[tuple[Document, DeadLetter]] = []
-    for record in records:
-        place = f"{topic}-{record.partition}-{record.offset}"
-        where = f"{topic}, partition {record.partition}, offset {record.offset}"
-        if record.headers is UNREADABLE:
-            unread = DeadLetter("invalid_field", f"{where}: {UNREADABLE_REASON}", place)
-            refused.append((Document(place, record.value, stream), unread))
-            continue
-        # As from a neighbour, since only a site knows the sources that the header `source` may name.
-        (arrival,), faults = arrivals([record._replace(neighbour=topic)], topic, {})
-        given = arrival.document
-        name, moment = given.stream or stream, given.timestamp
-        if moment == given.arrival and name in (service.settings.broker.joins.timestamps or {}):
-            moment = None  # the record's own time yields to the one in the document
-        document = Document(given.document_id, given.payload, name, moment)
-        if letter := _refusal(service, document, [json.loads(each.value)["error"]["message"] for each in faults]):
-            own = Document(place, document.payload, stream) if letter.kind == "invalid_field" else document
-            refused.append((own, DeadLetter(letter.kind, f"{where}: {letter.message}", own.document_id)))
-        else:
-            documents += service.intake.documents(
-                Message(document.payload, place, None if given.document_id == place else given.document_id, moment),
-                name,
-                MESSAGES,
-            )
-    return documents, refused
-
-
-def _refusal(service: Service, document: Document, bad_times: list[str]) -> DeadLetter | None:
-    try:
-        service.require_publishing(document.stream)
-    except InvalidFieldError as error:
-        return DeadLetter("invalid_field", error.message)
-    if letter := refusal(document):
-        return letter
-    if not document.payload:
-        return DeadLetter("missing_payload", "the record has no value")
-    return DeadLetter("timestamp", bad_times[0]) if bad_times else None
+def message_of(record: Received, topic: str, stream: str | None, dated_streams: Collection[str]) -> Message:
+    """`stream` is for a record without that header. The documents of `dated_streams` state their own time."""
+    name = f"{topic}-{record.partition}-{record.offset}"
+    place = f"{topic}, partition {record.partition}, offset {record.offset}"
+    if record.headers is UNREADABLE:
+        return Message(record.value, name, fault=DeadLetter("invalid_field", UNREADABLE_REASON), place=place)
+    # As from a neighbour, since only a site knows the sources that the header `source` may name.
+    (arrival,), bad_times = arrivals([record._replace(neighbour=topic)], topic, {})
+    given, fault = arrival.document, None
+    moment = given.timestamp
+    if moment == given.arrival and (given.stream or stream) in dated_streams:
+        moment = None  # the record's own time yields to the one in the document
+    if not given.payload:
+        fault = DeadLetter("missing_payload", "the record has no value")
+    elif bad_times:
+        fault = DeadLetter("timestamp", json.loads(bad_times[0].value)["error"]["message"])
+    own_id = None if given.document_id == name else given.document_id
+    return Message(given.payload, name, own_id, moment, given.stream, fault=fault, place=place)

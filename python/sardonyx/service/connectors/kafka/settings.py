@@ -1,16 +1,15 @@
-"""The settings of Kafka clusters. No error here quotes a value: they hold credentials."""
+"""`TopicSettings`: a source with the key `kafka`. They load without the extra `kafka`."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Annotated
+from typing import Any, Self
 
-from pydantic import BeforeValidator
+from pydantic import Field, model_validator
 
-from sardonyx.errors import SettingsError
+from sardonyx.service.contracts.sources import Source, SourceSettings
 
-__all__ = ["ClustersByName", "is_topic"]
+__all__ = ["TopicSettings", "is_topic"]
 
 
 def is_topic(name: str) -> bool:
@@ -22,19 +21,46 @@ def is_topic(name: str) -> bool:
     return re.fullmatch(r"[A-Za-z0-9._-]{1,249}", name) is not None and name not in (".", "..")
 
 
-def _check_shape(clusters: object) -> object:
-    """Refuse what pydantic would refuse by quoting it."""
-    if not isinstance(clusters, Mapping):
-        raise SettingsError("kafka must be a mapping, such as {main: {bootstrap.servers: ...}}")
-    for name, cluster in clusters.items():
-        if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9_-]{1,100}", name):
-            raise SettingsError("kafka: the name of a cluster may have letters, digits, '_', '-'")
-        if not isinstance(cluster, Mapping) or "bootstrap.servers" not in cluster:
-            raise SettingsError(f"kafka.{name} must be a mapping of librdkafka's settings, with bootstrap.servers")
-        for key, value in cluster.items():
-            if not isinstance(key, str) or not isinstance(value, str | int | float):
-                raise SettingsError(f"kafka.{name}.{key} must be a text, a number, true or false")
-    return clusters
+class TopicSettings(SourceSettings, frozen=True):
+    """A Kafka topic."""
 
+    peer = "Kafka"
+    shares_state = True
 
-ClustersByName = Annotated[Mapping[str, Mapping[str, str | int | float | bool]], BeforeValidator(_check_shape)]
+    kafka: str = Field(description="For a Kafka topic: the name of its cluster in `kafka`.")
+    topic: str | None = Field(default=None, description="The topic, whose records are documents.")
+    group: str | None = Field(
+        default=None,
+        min_length=1,
+        description="The consumer group for its offsets. By default `sardonyx-service-ID-STREAM`.",
+    )
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if not is_topic(self.topic or ""):
+            raise self._refusal("it needs a topic of letters, digits, '.', '_', '-'")
+        return self
+
+    @property
+    def name(self) -> str:
+        """The cluster and the topic."""
+        return f"kafka:{self.kafka}/{self.topic or ''}"
+
+    def check_in(self, name: str, service_settings: Any) -> None:
+        """Raise `SettingsError` if the cluster is unknown, or another stream reads the topic with the same group."""
+        if self.kafka not in service_settings.kafka:
+            raise self._refusal(f"the setting kafka has no cluster {self.kafka!r}")
+        for other, stream in service_settings.streams.items():
+            # With shared offsets, one would continue after records that only the other has read.
+            if self.group and other != name and self in stream.sources:
+                raise self._refusal(f"the streams {name!r} and {other!r} need a group each")
+
+    def source(self, context: Any) -> Source:
+        """The source that reads the topic."""
+        from sardonyx.service.connectors.kafka.cluster import Cluster
+        from sardonyx.service.connectors.kafka.source import TopicSource  # needs the extra `kafka`
+
+        cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])
+        group = self.group or f"sardonyx-service-{context.service_id}-{context.stream}"
+        skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
+        return TopicSource(context, cluster, self.topic or "", group, f"{self.name} {group}" if skips_history else None)

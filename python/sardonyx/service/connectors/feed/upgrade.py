@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -17,19 +17,16 @@ from sardonyx.errors import DocumentError
 from sardonyx.inputs.feeds.entries import Entry
 from sardonyx.inputs.feeds.formats import ENTRIES, EXTENSIONS, evaluate
 from sardonyx.inputs.feeds.reading import read_feed
-from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.fetching import FetchError, Response
-from sardonyx.service.intake.deduplication import document_of, fingerprint
-from sardonyx.service.publishing.identity import Incoming
-from sardonyx.service.publishing.references import UNSTORED
-from sardonyx.service.service import Service
-from sardonyx.service.sources.memory import Memory
+from sardonyx.service.publishing.identity import fingerprint, shortened
+from sardonyx.service.sources.context import Context
 from sardonyx.store import sources
-from sardonyx.store.lookup import Found
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.store import Store
 
-__all__ = ["not_published_whole", "published_before", "warn_of_old_prefixes"]
+__all__ = ["published_before", "warn_of_old_prefixes"]
 
 _logger = logging.getLogger("sardonyx")
 _OLD_ROOTS = ("", EXTENSIONS["atom"], EXTENSIONS["rdf"])
@@ -38,13 +35,14 @@ _MAX_CANDIDATES = 1000
 
 
 def published_before(
-    service: Service, memory: Memory, url: str, reader: ContentsReader, response: Response, contents: Contents
+    context: Context, url: str, reader: ContentsReader, response: Response, contents: Contents
 ) -> set[str]:
     """Today's fingerprints of what that release published from this source, which it named by its whole URL. Blocks."""
+    store, memory = context.shared.store, context.memory
     known: set[str] = set()
     stored: list[bytes] = []
     if mark := memory.present.get(memory.source_id):
-        stored += _whole_document(service, memory.stream, url, mark, response.payload)
+        stored += _whole_document(store, memory.stream, url, mark, response.payload)
     old = {item for item, mark in memory.items.items() if not mark}
     if old and contents.entries.keys() - memory.items.keys():
         pairs = set(_fingerprint_pairs(response))
@@ -53,8 +51,9 @@ def published_before(
         unmatched = [*(old & memory.present.keys()) - {then for then, _ in pairs}][:_MAX_CANDIDATES]
         for key in (contents.entries.keys() - memory.items.keys() - known) if unmatched else ():
             entry, profile = contents.entries[key]
-            name = document_of(b"", profile.facts(entry.payload), url, memory.stream).document_id
-            stored += sources.payloads(service.store, memory.stream, [f"{name}#{each[:8]}" for each in unmatched])
+            stated = profile.facts(entry.payload).document_id
+            name = shortened(url if stated is None else stated)
+            stored += sources.payloads(store, memory.stream, [f"{name}#{each[:8]}" for each in unmatched])
     for payload in stored:
         with suppress(DocumentError, FetchError):
             headers = response.headers if payload is response.payload else {}
@@ -64,36 +63,11 @@ def published_before(
     return known
 
 
-def not_published_whole(
-    service: Service, stream: str, origin: str, payload: bytes, documents: list[Document]
-) -> list[Document]:
-    """The documents of a payload, without those in a stored envelope from the same link or file name. Blocks."""
-    wrapped = [each for each in documents if isinstance(each, Incoming) and each.was_wrapped]
-    if not wrapped or (profile := service.profile(stream)) is None:
-        return documents
-    lookup, name = service.references.lookup, document_of(b"", None, origin, stream).document_id
-    published: set[bytes] = set()
-
-    def add(stored: Iterable[Found]) -> None:
-        for _, envelope in stored:
-            if name in (envelope.document_id, envelope.document_id.rpartition("#")[0]):
-                with suppress(DocumentError):
-                    published.update(profile.unwrap(envelope.payload or b"", service.settings.broker.limits))
-
-    add(lookup.by_ids(stream, [name, f"{name}#{fingerprint(payload)}"]).values())
-    # Other versions of the envelope have unknown hashes in their ids.
-    for each in wrapped if service.references.are_followed(stream) else ():
-        if each.facts is not None and each.facts.document_id and each.payload not in published:
-            add(lookup.by_stated_id(stream, each.facts.sender, each.facts.document_id, UNSTORED))
-    return [each for each in documents if each.payload not in published]
-
-
-def warn_of_old_prefixes(service: Service, memory: Memory, entry: Entry, profile: Profile) -> None:
+def warn_of_old_prefixes(context: Context, entry: Entry, profile: Profile) -> None:
     """Log if a feed is in a namespace that subscriptions lack: they keep the prefixes that they were stored with."""
+    store, memory = context.shared.store, context.memory
     uri = evaluate(_core.Document.parse(entry.payload), "namespace-uri(/*)")
-    if uri not in _OLD_ROOTS and (
-        name := sources.subscription_without(service.store, memory.stream, profile.name, uri)
-    ):
+    if uri not in _OLD_ROOTS and (name := sources.subscription_without(store, memory.stream, profile.name, uri)):
         _logger.warning(
             "the feed %s is in the namespace %s, which subscriptions such as %r do not bind to the prefix %s, so they "
             "miss its entries; add it to their namespaces, or register filters again without namespaces",
@@ -101,11 +75,11 @@ def warn_of_old_prefixes(service: Service, memory: Memory, entry: Entry, profile
         )  # fmt: skip
 
 
-def _whole_document(service: Service, stream: str, url: str, mark: str, current: bytes) -> list[bytes]:
+def _whole_document(store: Store, stream: str, url: str, mark: str, current: bytes) -> list[bytes]:
     """The last response that was published whole, unless retention has deleted it."""
     digest, _, number = mark.partition(" ")
-    candidates = sources.payloads(service.store, stream, [url, f"{url}#{digest}"])
-    if (newest := service.document(int(number or 0))) and newest.payload:
+    candidates = sources.payloads(store, stream, [url, f"{url}#{digest}"])
+    if (newest := Queries(store).document(int(number or 0))) and newest.payload:
         candidates.append(newest.payload)
     return [each for each in (current, *candidates) if fingerprint(each) == digest][:1]
 

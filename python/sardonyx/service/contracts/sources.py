@@ -1,0 +1,138 @@
+"""`Source`: yields batches of messages, and is acknowledged once the store has them."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import timedelta
+from typing import Any, ClassVar, Protocol, Self
+
+from pydantic import model_validator
+
+from sardonyx.compat.sources import OldSourceSettings, without_idle_keys
+from sardonyx.errors import SettingsError
+from sardonyx.inputs.feeds.links import public_url
+from sardonyx.model import Document
+from sardonyx.service.contracts.backoff import Backoff
+from sardonyx.service.contracts.messages import MESSAGES, Message, Policy
+from sardonyx.service.contracts.settings import ConnectorSettings
+
+__all__ = ["Batch", "Source", "SourceContext", "SourceError", "SourceSettings"]
+
+
+class SourceError(Exception):
+    """An expected failure of a source. The console and the log show its message, so it must hold no secret."""
+
+    def __init__(self, message: str, retry_after: timedelta | None = None) -> None:
+        """`retry_after` replaces the backoff, if the other side has said when to come back."""
+        super().__init__(message)
+        self.retry_after = retry_after
+
+
+@dataclass(frozen=True, slots=True)
+class Batch:
+    """Messages that are published in their order, and acknowledged together. An empty batch shows a working link."""
+
+    messages: Sequence[Message | Document] = ()
+    """A `Document` already has its id from the service's intake."""
+    _: KW_ONLY
+    position: Any = None
+    """Whatever the source needs in `acknowledge`, such as delivery tags."""
+    marks: Mapping[str, str] = field(default_factory=dict)
+    """Items to remember after the commit, each with a mark of its content; see `SourceContext.marks`."""
+    problem: str | None = None
+    """Why some items of a poll are not published. It is shown, but causes no backoff."""
+    policy: Policy = MESSAGES
+    """How the messages get their ids."""
+    before_commit: Callable[[Sequence[Document]], None] | None = None
+    """Gets the new documents just before they are stored, in a thread."""
+
+
+class SourceContext(Protocol):
+    """What the service tells a source."""
+
+    @property
+    def stream(self) -> str:
+        """The stream that the source belongs to."""
+
+    @property
+    def service_id(self) -> str:
+        """Tells the service from others, as a client id must. A standby has the same id."""
+
+    @property
+    def marks(self) -> Mapping[str, str]:
+        """The marks of committed batches, also from before a restart.
+
+        Each poll must give the marks of all items that are still there; the others are forgotten within a week.
+        """
+
+
+class Source(ABC):
+    """Brings documents into a stream.
+
+    The service calls one method at a time, on its event loop, so blocking work belongs in `asyncio.to_thread`.
+    """
+
+    backoff: Backoff | None = None
+    """The delay after failures. None: the polling interval, or 1 to 10 seconds for a pushed source."""
+    delay_seconds: float = 0
+    """The least time before the next call of `batches`, including the first."""
+    duplicates_advice: str | None = "give each message its own id"
+    """The remedy that the log names when duplicates are dropped. None if duplicates are expected."""
+
+    @abstractmethod
+    def batches(self) -> AsyncGenerator[Batch, None]:
+        """Yield everything that is not acknowledged. The next batch is asked for only after the last is acknowledged.
+
+        A polled source returns at the end of a poll. A pushed source goes on, and yields an empty batch once it is
+        connected and then every few seconds. After any error, here or in the service, the generator is closed, and
+        this is called again after the backoff.
+        """
+
+    async def acknowledge(self, batch: Batch, /) -> None:  # noqa: B027  optional
+        """Every message of the batch is on disk, as a document or a dead letter, or was a duplicate."""
+
+    async def close(self) -> None:  # noqa: B027  optional
+        """Release what outlives a call of `batches`."""
+
+    def explain(self, error: BaseException) -> str | None:
+        """An expected error as text without secrets. None for a bug, whose traceback is logged."""
+        return str(error) or type(error).__name__ if isinstance(error, SourceError | OSError) else None
+
+
+class SourceSettings(OldSourceSettings, ConnectorSettings, frozen=True):
+    """Where the documents of a stream come from. The key that names a connector selects its subclass.
+
+    >>> source = SourceSettings(feed="https://example.org/alerts.rss")
+    >>> source.connector, source.poll_seconds
+    ('feed', 60.0)
+    """
+
+    entry_point_group = "sardonyx.sources"
+    peer: ClassVar[str] = "a source"
+    """What `/readyz`, which anybody may read, calls the other side of a pushed source."""
+    shares_state: ClassVar[bool] = False
+    """Whether a stream's sources with one name share their state. Otherwise the later ones are numbered."""
+
+    @property
+    def name(self) -> str:
+        """What the store, the console and metrics call the source. It must stay the same, and hold no secret."""
+        return f"{self.connector}:{public_url(str(getattr(self, self.connector)))}"
+
+    @property
+    def poll_seconds(self) -> float | None:
+        """The polling interval. None for a pushed source, which stays connected."""
+        return None
+
+    def source(self, context: SourceContext) -> Source:
+        """Make the source, without connecting or blocking."""
+        raise NotImplementedError(f"{type(self).__name__} must define source(context)")
+
+    def _refusal(self, reason: str) -> Exception:
+        return SettingsError(f"source {self.name}: {reason}")
+
+    @model_validator(mode="wrap")
+    @classmethod
+    def _accept_released_keys(cls, given: Any, validate: Callable[[Any], Self]) -> Self:
+        return validate(without_idle_keys(given, cls.model_fields))

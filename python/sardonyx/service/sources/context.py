@@ -1,0 +1,74 @@
+"""`Context`: what a source gets from the service. Built-in connectors use more of it than `SourceContext` promises."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, ParamSpec, TypeVar
+
+from sardonyx.service.clock import Clock
+from sardonyx.service.intake.intake import Intake
+from sardonyx.service.settings import ServiceSettings
+from sardonyx.service.sources.memory import Memory
+from sardonyx.store.store import Store
+
+__all__ = ["Context", "Shared"]
+
+_WORKERS = 4
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+@dataclass(slots=True)
+class Shared:
+    """What all sources of a service share. For one event loop."""
+
+    settings: ServiceSettings
+    store: Store
+    clock: Clock
+    intake: Intake
+    workers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_WORKERS))
+    """Held while a polled source parses or stores, so that thousands of feeds leave threads to the rest."""
+    _pools: dict[object, Any] = field(default_factory=dict)
+
+    async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Call a blocking function as one of the workers."""
+        async with self.workers:
+            return await asyncio.to_thread(blocking, *args, **kwargs)
+
+    def pool(self, make: Callable[[ServiceSettings], _T]) -> _T:
+        """The one object of a class that the sources of a connector share. It needs a method `aclose`."""
+        if make not in self._pools:
+            self._pools[make] = make(self.settings)
+        pool: _T = self._pools[make]
+        return pool
+
+    async def aclose(self) -> None:
+        """Close the pools."""
+        while self._pools:
+            await self._pools.popitem()[1].aclose()
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """The `SourceContext` of one source."""
+
+    shared: Shared
+    memory: Memory
+
+    @property
+    def stream(self) -> str:
+        """The stream that the source belongs to."""
+        return self.memory.stream
+
+    @property
+    def service_id(self) -> str:
+        """Tells the service from others. A standby has the same id."""
+        return self.shared.store.identity[:12]
+
+    @property
+    def marks(self) -> Mapping[str, str]:
+        """The marks of committed batches."""
+        return self.memory.items
