@@ -202,3 +202,28 @@ def test_times_at_the_end_of_the_calendar_fail_no_other_key(opened, monkeypatch)
     store.register_many([("s", "sx:lookup('until', //customer)")])
     told, undecided = published(store, *(order(each, each) for each in ("c1", "c2", "c3")))
     assert (told, list(undecided)) == (["c1:s", "c3:s"], ["c2:s"])
+
+
+def test_a_key_may_be_long(shop, opened):
+    key = "k" * 2000
+    sql(shop, f"UPDATE customer SET id = '{key}' WHERE id = 'c1'")
+    store = opened()
+    store.register_many([("over", OVER), ("attribute", "/order[sx:lookup('credit', @by) = 500]")])
+    unrelated = f"<notes><customer><p>{'text ' * 5000}</p></customer></notes>"
+    payload = f"<order by='{key}'><customer>{key}</customer><total>600</total>{unrelated}</order>"
+    assert published(store, Document("o", payload)) == (["o:attribute", "o:over"], {})
+
+
+def test_long_keys_that_repeat_each_other_are_undecided(opened):
+    store = opened()
+    store.register_many([("over", OVER), ("nested", "not(sx:lookup('tier', //part))")])
+
+    def nested(depth):
+        parts = f"{'<part>' * depth}{'x' * 1001}{'</part>' * depth}"
+        return Document(str(depth), order("o").payload.replace("<total>", f"{parts}<total>"))
+
+    assert published(store, nested(17)) == (["17:nested", "17:over"], {})
+    report = store.publish([nested(18)], store.broker())
+    assert [each.subscription_id for each in report] == ["over"]
+    (letter,) = report.dead_letters
+    assert (letter.subscription_id, "within more than 16 other keys" in letter.message) == ("nested", True)

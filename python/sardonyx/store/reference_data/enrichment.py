@@ -14,10 +14,11 @@ from sardonyx.settings import Limits
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions.lookups import Use, label
 
-__all__ = ["Enrichment"]
+__all__ = ["Enrichment", "shown"]
 
-_KEY_CHARACTERS = 1000
-"""A longer key has no value."""
+_LONG_KEY = 1000
+_MOST_AROUND = 16
+"""Elements with the name of a key around one of more than `_LONG_KEY` characters: each repeats its text as a key."""
 _ADDED_CHARACTERS = 16 * 2**20
 """What one use may add to a document."""
 _SHORT_NAMES = 200
@@ -50,11 +51,16 @@ class Enrichment:
             for use in (each for each in uses if each.is_attribute == is_attribute):
                 by_name.setdefault(use.local_name, []).append(use)
             is_named = f"contains(' {' '.join(by_name)} ', concat(' ', local-name(), ' '))"
-            path = f"//{'@' * is_attribute}*[{is_named}][string-length() <= {_KEY_CHARACTERS}]"
-            nodes = parsed.evaluate(path, cost_limit=limits.cost_limit)
-            assert isinstance(nodes, list)
+            is_buried = f"string-length() > {_LONG_KEY} and ancestor::*[{is_named}][{_MOST_AROUND + 1}]"
+            path = f"//@*[{is_named}]" if is_attribute else f"//*[{is_named}][not({is_buried})]"
+            nodes = _selected(parsed, path, limits)
             for node in nodes:
                 self._note(node, by_name, is_attribute)
+            if not is_attribute and sum(len(node["value"]) > _LONG_KEY for node in nodes) > _MOST_AROUND:
+                texts = _selected(parsed, f"//*[{is_named}][{is_buried}]/descendant::text()[1]", limits)
+                names = {name for text in texts for name in re.split(r"[/\[:}]", text["path"])}
+                reason = f"a key of over {_LONG_KEY:,} characters lies within more than {_MOST_AROUND} other keys"
+                self.failed |= {use: reason for name in names for use in by_name.get(name, ())}
 
     def _note(self, node: _core.MatchedNode, uses: Mapping[str, list[Use]], is_attribute: bool) -> None:
         written = None if node["start"] is None else _NAME.match(self._text, node["start"])
@@ -81,7 +87,9 @@ class Enrichment:
             added, size = [], 0
             for key, at, stem in nodes if use.lookup in values else ():
                 if (texts := values[use.lookup].get(key, ())) is None:
-                    self.failed[use] = f"the value for {key!r} is not a text, number, boolean or time that XML can hold"
+                    self.failed[use] = (
+                        f"the value for {shown(key)} is not a text, number, boolean or time that XML can hold"
+                    )
                     break
                 name = stem + label(use.lookup)
                 added.append((at, "".join(f" {name}{n}={quoteattr(text)}" for n, text in enumerate(texts))))
@@ -107,3 +115,14 @@ class Enrichment:
         if isinstance(payload, bytes) and payload.removeprefix(codecs.BOM_UTF8) == (encoded := self._text.encode()):
             return len(payload) - len(encoded) + len(self._text[:offset].encode())
         return offset
+
+
+def shown(key: str) -> str:
+    """A key for a message: in quotes, and cut if it is long."""
+    return repr(key if len(key) <= _LONG_KEY else f"{key[:_LONG_KEY]}…")
+
+
+def _selected(document: _core.Document, path: str, limits: Limits) -> list[_core.MatchedNode]:
+    nodes = document.evaluate(path, cost_limit=limits.cost_limit)
+    assert isinstance(nodes, list)
+    return nodes

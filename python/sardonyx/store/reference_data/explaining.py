@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from sardonyx.explanation import Explanation, Part
 from sardonyx.model import MatchedNode
-from sardonyx.store.reference_data.enrichment import Enrichment
+from sardonyx.store.reference_data.enrichment import Enrichment, shown
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions.lookups import FUNCTION, MARK, label
 
@@ -65,7 +65,7 @@ def _written(parts: Sequence[Part]) -> Iterator[Part]:
 
 def _found(keys: Collection[str], values: Values) -> str:
     said = [
-        f"{key!r} gives {', '.join(map(repr, (values.get(key) or ())[:_SHOWN])) or 'no value'}"
+        f"{shown(key)} gives {', '.join(map(repr, (values.get(key) or ())[:_SHOWN])) or 'no value'}"
         for key in list(keys)[:_SHOWN]
     ]
     more = f"; and {len(keys) - _SHOWN:,} more keys" if len(keys) > _SHOWN else ""
