@@ -275,7 +275,7 @@ def test_a_listener_misses_nothing(postgresql_store: Store) -> None:
 
 def plain(text: str) -> str:
     """A document without that to which libxml2 gives other answers, as docs/guides/relational.md lists it."""
-    text = DECLARATION.sub("", text).replace("1e3", "1x3")
+    text = DECLARATION.sub("", text)
     # Comparing an element with a text, it takes what a comment says for text if only one character is before it.
     text = re.sub(r"<!--.*?-->", "<!---->", text, flags=re.DOTALL)
     text = re.sub(r"<\?(\w+) .*?\?>", r"<?\1?>", text, flags=re.DOTALL)

@@ -10,6 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
+import sqlalchemy as sa
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.relational import Matcher, install, listen, update
@@ -175,3 +176,50 @@ def test_a_comparison_that_libxml2_gets_wrong_is_never_silent(installed, warning
     found = notified(installed)["d"]
     assert "text" in found
     assert ["markup before its second character" in each for each in warnings] == ([] if "element" in found else [True])
+
+
+def test_text_is_a_number_only_where_xpath_says_so(installed: Store, warnings_of: Warnings, database: str) -> None:
+    tests = [
+        "v > 5", "5 < v", "v = 1000", "v != 1000", "1000 != v", "v <= 0", "v < w", "v >= '7'", "w < '1e3'", "@v = 7",
+        "string(v) = 1000", "string(v) != 0", "v + 1 > 0", "-v < 0", "- - v * 2 = 2000", "2 - v div 1 mod 7 < 3",
+        "sum(v | w) >= 0", "number(v) = 0", "v[number() > 5]", "round(v) > 0", "floor(v) = ceiling(v)", "v = true()",
+        "v > false()", "string(v) > false()", "substring('abcdefgh', v) = 'gh'", "substring('abc', 1, v) = 'abc'",
+        "v/text() > 5", "(v)[1] > 5", "v = '1e3'", "v[. != 7] != 1000", "v > 5 = (w > 5)", "concat(w, 'e1') > 5",
+    ]  # fmt: skip
+    # `not` and `or` leave the decision to libxml2.
+    queries = {"all": "/a"} | {test: f"/a[not(not({test})) or not(w)]" for test in tests}
+    texts = ["1e3", "1000", "7e", "7", "1E+3", "-", " - ", "-e", "-0", " 7\n", "", "x", "|7", "-|", ".", "5 - 3"]
+    documents = [Document(repr(text), f"<a v='{text}'>  <v>{text}</v><w>8</w></a>") for text in texts]
+    broker = Broker(BrokerSettings(matcher="naive"))
+    for each in (broker, installed):
+        assert not each.register_many(list(queries.items())).refused
+    update(installed)
+    for document in documents:
+        assert warnings_of(INSERT, document.document_id, document.payload.encode()) == []
+    assert sql(database, "SELECT count(xpath) FROM verification")[0][0] >= len(tests) - 2
+    assert notified(installed) == {each.document_id: broker.match(each) for each in documents}
+
+
+def test_subscriptions_that_are_written_in_sql_get_a_warning(
+    installed: Store, warnings_of: Warnings, caplog: pytest.LogCaptureFixture
+) -> None:
+    notices: list[str] = []
+
+    def listen_to(connection: Any, *_: Any) -> None:
+        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+
+    sa.event.listen(installed.engine, "checkout", listen_to)
+    installed.register_many([("one", "/a"), ("all", "/*")])
+    installed.unregister("one")
+    assert notices == []
+    statements = {
+        "INSERT": "INSERT INTO subscription (subscription_id, query, version) VALUES ('bad', '/a[', 1)",
+        "UPDATE": "UPDATE subscription SET query = '/b' WHERE subscription_id = 'all'",
+        "DELETE": "DELETE FROM subscription WHERE subscription_id = 'all'",
+    }
+    for name, statement in statements.items():
+        (warning,) = warnings_of(statement)
+        assert f"this {name} of subscription bypasses registration" in warning
+    assert warnings_of("UPDATE subscription SET match_count = 0") == []
+    install(installed)
+    assert "invalid, and never matched: 1; the first is 'bad'" in caplog.text

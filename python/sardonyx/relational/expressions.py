@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from sardonyx import _core
 from sardonyx.model import Namespaces
+from sardonyx.relational.numbers import RESULTS, Token, with_exact_numbers
 
 __all__ = ["standalone"]
 
@@ -17,44 +18,9 @@ _TOKEN = re.compile(
     rf"""|(?P<name>{_NAME}(?::(?!:)(?:{_NAME}|\*))?)|(?P<sign>::|\.\.|//|!=|<=|>=|.)""",
     re.DOTALL,
 )
-_BEFORE_STEP = frozenset(["", "@", "::", "(", "[", ",", "/", "//", "|", "+", "-", "=", "!=", "<", "<=", ">", ">="])
 _OPERATORS = frozenset(("and", "or", "div", "mod", "*"))
-_CALLABLE = frozenset(
-    [
-        "last",
-        "position",
-        "count",
-        "id",
-        "local-name",
-        "namespace-uri",
-        "name",
-        "string",
-        "concat",
-        "starts-with",
-        "contains",
-        "substring-before",
-        "substring-after",
-        "substring",
-        "string-length",
-        "normalize-space",
-        "translate",
-        "boolean",
-        "not",
-        "true",
-        "false",
-        "lang",
-        "number",
-        "sum",
-        "floor",
-        "ceiling",
-        "round",
-        "node",
-        "text",
-        "comment",
-        "processing-instruction",
-    ]
-)
-"""The functions and node types of XPath 1.0."""
+_SIGNS = frozenset(("+", "-", "=", "!=", "<", "<=", ">", ">="))
+_BEFORE_STEP = _SIGNS | {"", "@", "::", "(", "[", ",", "/", "//", "|"}
 _DEEPER = frozenset(("and", "or", "|", "/", "//", "["))
 """Each of these may take libxml2 one call deeper; the core bounds how deep others go."""
 _MOST_DEEP = 4000
@@ -66,8 +32,8 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
 
     >>> standalone("/a:x[@id = 'a:x']", {"a": "urn:1"})
     'boolean(/self::node()[boolean(/*[local-name()="x" and namespace-uri()="urn:1"][@id = "a:x"])])'
-    >>> standalone("//div div 2 > 1", {"": "urn:1"})
-    'boolean(/self::node()[boolean(//*[local-name()="div" and namespace-uri()="urn:1"] div 2 > 1)])'
+    >>> standalone("count(//div) div 2 > 1", {"": "urn:1"})
+    'boolean(/self::node()[boolean(count(//*[local-name()="div" and namespace-uri()="urn:1"]) div 2 > 1)])'
     >>> standalone("/a[lower-case(b) = 'c']") is None
     True
     """
@@ -79,30 +45,29 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
     tokens = [match for match in _TOKEN.finditer(text) if match.lastgroup != "space"]
     # libxml2 rounds after each digit, so a long number equals that of a document only if both are spelt alike.
     spellings = {float(number): number for match in _TOKEN.finditer(query) if (number := match["number"])}
-    parts, end, before, axis = [], 0, "", ""
+    parts, before, axis = [], "", ""
     for place, match in enumerate(tokens):
         token = match.group()
         after = tokens[place + 1].group() if place + 1 < len(tokens) else ""
-        parts.append(text[end : match.start()])
-        end = match.end()
         is_operator = before not in _BEFORE_STEP and token in _OPERATORS
         if match.lastgroup == "name" and not is_operator and after == "(":
-            if token not in _CALLABLE:
+            if token not in RESULTS:
                 return None
         elif match.lastgroup == "name" and not is_operator and after != "::":
             is_attribute = before == "@" or (before == "::" and axis == "attribute")
             token = _tested(token, uris, is_attribute, ignore_namespaces)
         elif match.lastgroup == "number":
             token = spellings.get(float(token), token)
-        parts.append(token)
+        parts.append(Token(token, "operator" if is_operator or token in _SIGNS else match.lastgroup or ""))
         # Behind an operator that could also be a name a step may follow, as behind a sign.
         before, axis = ("=" if is_operator else match.group()), (match.group() if after == "::" else axis)
-    # Alone, an expression has no position() and no last() in libxml2.
-    made = f"boolean(/self::node()[boolean({''.join(parts)})])"
+    plain = " ".join(part.text for part in parts)
     # What is shorter cannot be that deep.
-    if len(made) > 2 * _MOST_DEEP and sum(match.group() in _DEEPER for match in _TOKEN.finditer(made)) > _MOST_DEEP:
+    if len(plain) > 2 * _MOST_DEEP and sum(match.group() in _DEEPER for match in _TOKEN.finditer(plain)) > _MOST_DEEP:
         return None
-    return made
+    exact = with_exact_numbers(parts)
+    # Alone, an expression has no position() and no last() in libxml2.
+    return exact and f"boolean(/self::node()[boolean({exact})])"
 
 
 def _tested(name: str, uris: Mapping[str, list[str]], is_attribute: bool, ignore_namespaces: bool) -> str:

@@ -169,6 +169,10 @@ class MatchingTables:
             self._connection.append("subscription", table)
         table = table.filter(pc.not_equal(table["language"], "xscl"))
         parts = _decomposed(table)
+        if (errors := parts["errors"]).num_rows:
+            first = table["subscription_id"][errors["row"][0].as_py()]
+            said = "stored subscriptions that are invalid, and never matched: %d; the first is %r: %s"
+            _log.warning(said, errors.num_rows, first.as_py(), errors["message"][0].as_py())
         if parts["conjunctions"].num_rows:
             filters = filters_of(table, parts, self._intern)
             for name in _FILTERS:

@@ -690,6 +690,18 @@ BEGIN
 END
 $$;
 
+-- Sardonyx raises the store's version in every transaction that changes subscriptions, before it writes them. Whatever
+-- follows the store finds changes by that version.
+CREATE OR REPLACE FUNCTION sardonyx_subscription_written() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM store WHERE xmin = pg_current_xact_id()::xid) THEN
+        RAISE WARNING 'sardonyx: this % of subscription bypasses registration, so it is not checked, and matching misses it',
+            TG_OP USING HINT = 'Use Store.register_many and Store.unregister, or sardonyx relational register and unregister.';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
 -- Names mean the tables and functions beside these, whatever a caller's search_path and temporary tables are. The other
 -- functions use only pg_catalog, and a setting would keep them from being inlined.
 DO $$ DECLARE
@@ -698,7 +710,7 @@ BEGIN
     FOREACH own IN ARRAY ARRAY[
         'tag_path_numbers(text[])', 'document_nodes(bytea, text)', 'find_matches(bigint[], boolean, boolean)',
         'matching_subscriptions(bigint[], boolean, boolean)', 'notifications_of(bigint)', 'publish_document()',
-        'match_waiting()'
+        'match_waiting()', 'sardonyx_subscription_written()'
     ] LOOP
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', own, current_schema());
     END LOOP;
@@ -710,3 +722,14 @@ CREATE OR REPLACE TRIGGER publish_document AFTER INSERT ON document REFERENCING 
 FOR EACH STATEMENT EXECUTE FUNCTION publish_document();
 CREATE OR REPLACE TRIGGER sardonyx_payload_updated AFTER UPDATE OF payload ON document
 FOR EACH ROW WHEN (OLD.payload <> NEW.payload) EXECUTE FUNCTION publish_document();
+-- Replacing the trigger would wait for all writers of subscriptions.
+DO $$ BEGIN
+    IF NOT EXISTS (
+        SELECT FROM pg_trigger WHERE tgrelid = 'subscription'::regclass AND tgname = 'sardonyx_subscription_written'
+    ) THEN
+        CREATE TRIGGER sardonyx_subscription_written
+        AFTER INSERT OR DELETE OR TRUNCATE
+            OR UPDATE OF subscription_id, query, language, namespaces, ignore_namespaces, stream, notify_empty, delay_seconds
+        ON subscription FOR EACH STATEMENT EXECUTE FUNCTION sardonyx_subscription_written();
+    END IF;
+END $$;

@@ -51,6 +51,7 @@ INSTALLATION = Component(
         "notifications_of",
         "number_key",
         "publish_document",
+        "sardonyx_subscription_written",
         "sardonyx_verifiable",
         "tag_path_numbers",
         "xpath_answer",
