@@ -20,6 +20,16 @@ CASES = [
     ("/a", "CO₂", "CO poisoning", False),
     ("/a", "CO", "CO₂ level", False),
     ("/a", "java", "Java™", True),
+    ("/a", "climate", "the climate¹", True),
+    ("/a", "climate change", "Climate¹² change³", True),
+    ("lower-case(/a)", "été", "ÉTÉ²⁻⁴", True),
+    ("/a", "2019", "in 2019¹", True),
+    ("/a", "department", "¹Department", True),
+    ("/a", "climate1", "climate¹", False),
+    ("/a", "km2", "7 km²", True),
+    ("/a", "m³", "7 m3", True),
+    ("/a", "m²", "7 m", False),
+    ("/a", "ca2", "Ca²⁺", True),
 ]
 
 
@@ -49,3 +59,8 @@ def test_routing_forwards_what_matches(subject: str, phrase: str, text: str) -> 
     broker = Broker()
     assert not broker.register_many(table.select(["subscription_id", "query", "namespaces"])).refused
     assert broker.match(f"<a>{text}</a>") == ["xpath", "xpath3", "xquery"]
+
+
+def test_a_superscript_that_the_search_ignores_is_named() -> None:
+    (warning,) = Broker().register_many([("fit", "sx:contains-words(/a, 'R²')")]).warnings
+    assert 'ignores "²" and searches "R²" as "r"' in warning

@@ -2,7 +2,8 @@
 //!
 //! A word is a run of letters and digits with their combining marks; everything else, apostrophes and underscores too,
 //! separates words. In scripts that are written without spaces each letter is a word, so that a phrase is found anywhere.
-//! Text is normalised and folded before it is cut, so that equivalent spellings have the same words.
+//! Text is normalised and folded before it is cut, so that equivalent spellings have the same words. Superscript digits
+//! are the exception: most are footnote marks, so they separate words, except in units such as `m²` and ions such as `Ca²⁺`.
 
 use super::text::ascii_length;
 use unicode_normalization::UnicodeNormalization;
@@ -123,10 +124,40 @@ fn push_ascii(bytes: &[u8], found: &mut Vec<u8>) {
 
 /// Whether a character separates words however the text around it is normalised.
 ///
-/// The signs of trade marks are among these although they are normalised to letters: `Java™` has the word `java`.
+/// Trade mark signs and superscript digits are among these although they are normalised to letters and digits: `Java™`
+/// has the word `java`, and `climate¹` the word `climate`.
 fn ends_run(found: char) -> bool {
     (found.is_ascii() && !found.is_ascii_alphanumeric())
         || matches!(found, '\u{a0}' | '\u{2010}'..='\u{2027}' | '™' | '℠')
+        || is_superscript(found)
+}
+
+fn is_superscript(found: char) -> bool {
+    matches!(found, '⁰' | '¹' | '²' | '³' | '⁴'..='⁹')
+}
+
+/// The digit that `rest` starts with, if that is the exponent of a unit of length or the charge of an ion. `word` is the
+/// folded word directly before it.
+fn exponent(word: &[u8], rest: &str) -> Option<u8> {
+    const UNITS: [&str; 10] = ["m", "km", "dm", "cm", "mm", "μm", "nm", "ft", "yd", "mi"];
+    let mut following = rest.chars();
+    let digit = match following.next()? {
+        '²' => b'2',
+        '³' => b'3',
+        '⁴' => b'4',
+        _ => return None,
+    };
+    let belongs = match following.next() {
+        Some('⁺' | '⁻') => {
+            word.last().is_some_and(u8::is_ascii_alphanumeric) && !following.next().is_some_and(is_superscript)
+        }
+        Some(next) if is_superscript(next) => false,
+        _ => {
+            let unit = &word[word.iter().take_while(|byte| byte.is_ascii_digit()).count()..];
+            UNITS.iter().any(|known| known.as_bytes() == unit)
+        }
+    };
+    belongs.then_some(digit)
 }
 
 /// Appends the words up to the first character that [ends a run](ends_run), each with a space; gives the bytes read.
@@ -150,6 +181,10 @@ fn push_run(text: &str, found: &mut Vec<u8>) -> usize {
                 found.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
             }
         }
+    }
+    if text[run.len()..].starts_with(is_superscript) {
+        let word = found.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+        found.extend(exponent(word, &text[run.len()..]));
     }
     end_word(found);
     read
@@ -183,9 +218,12 @@ fn normalised(text: &str) -> impl Iterator<Item = char> {
 pub fn lost_symbols(phrase: &str) -> Option<String> {
     let mut lost = String::new();
     let mut before = ' ';
+    let drops_superscripts =
+        phrase.contains(is_superscript) && words(phrase) != words(&phrase.nfkc().collect::<String>());
     for (at, found) in phrase.char_indices() {
         let is_lost = match found {
             '#' | '%' | '&' | '*' | '@' => true,
+            _ if is_superscript(found) => drops_superscripts,
             '.' => before.is_whitespace() && phrase[at + 1..].starts_with(char::is_alphanumeric),
             _ => {
                 let is_symbol = |part: char| part.general_category_group() == GeneralCategoryGroup::Symbol;
@@ -222,6 +260,8 @@ mod tests {
             ("co\u{ad}op a\u{200b}b", " coop a b "),
             ("i\u{307}stanbul I\u{307}STANBUL ıstanbul", " istanbul istanbul istanbul "),
             ("CO₂ m² Ⓐ \u{2f47}本 ㈱", " co2 m2 a 日 本 株 "),
+            ("climate¹ change²³, été²⁻⁴ ¹Dept 2019³", " climate change été dept 2019 "),
+            ("5km² µm³ Ca²⁺ m²⁰ m ²", " 5km2 μm3 ca2 m m "),
             ("น้ำ น้\u{e4d}า", " น้\u{e4d} า น้\u{e4d} า "),
             ("ㄅㄆ", " ㄅ ㄆ "),
             ("東京でPython ｶﾞガ", " 東 京 で python ガ ガ "),
@@ -251,7 +291,8 @@ mod tests {
 
     #[test]
     fn every_character_has_the_words_of_its_other_spellings() {
-        for letter in ('\0'..='\u{2fa1d}').filter(|letter| !matches!(letter, '™' | '℠')) {
+        for letter in ('\0'..='\u{2fa1d}').filter(|letter| !matches!(letter, '™' | '℠') && !is_superscript(*letter))
+        {
             let text = format!("a{letter}b {letter}");
             let found = words(&text);
             for other in [text.nfkc().collect(), text.nfkd().collect(), text.to_lowercase(), found.clone()] {
@@ -267,7 +308,8 @@ mod tests {
             ("C# or F#", Some("#")),
             (".NET $5", Some(".$")),
             ("e-mail, it's U.S.", None),
-            ("CO₂ \u{2f47}", None),
+            ("CO₂ \u{2f47} m²", None),
+            ("R²", Some("²")),
         ] {
             assert_eq!(lost_symbols(phrase).as_deref(), lost);
         }
