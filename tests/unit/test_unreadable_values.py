@@ -205,3 +205,71 @@ def test_real_rules_read_all_values_of_valid_invoices(syntax: str) -> None:
     assert found(broker, *documents) == ()
     damaged = re.sub(rb"(PayableAmount[^>]*>[-\d]+)\.", rb"\1,", invoices(syntax)[0])
     assert any(each.name.endswith("PayableAmount") for each in found(broker, Document("damaged", damaged)))
+
+
+@pytest.mark.parametrize(
+    ("text", "number"),
+    [
+        ("(1,250.00)", -1250),
+        ("($12)", -12),
+        ("1.2k", 1.2),
+        ("3 bn", 3),
+        ("12kg", 12),
+        ("1.250,00-", 1250),
+        ("07:04", 704),
+        ("1:30:15", 13015),
+        ("١٢٫٥", 12.5),
+        ("१२३", 123),
+        ("１２", 12),
+    ],
+)
+def test_other_ways_to_write_a_number_are_counted_and_the_advice_reads_them(text: str, number: float) -> None:
+    broker = Broker()
+    broker.register_many([("old", "/v > 1"), ("new", "number(/v) > 1", "xpath3")])
+    results = found(broker, f"<v>{text}</v>")
+    assert [each.subscription_ids for each in results] in ([("old",), ("new",)], [("new",), ("old",)])
+    call = str(results[0].examples[0].advice).split("`")[1].replace("…", "/v")
+    broker.register("advised", f"{call} = {number}")
+    assert broker.match(f"<v>{text}</v>") == ["advised"]
+
+
+@pytest.mark.parametrize("text", ["(none)", "3a", "A1", "1:2", "10:75", "a:10", "2001:db8::1", "()", "١a"])
+def test_names_with_digits_are_not_counted(text: str) -> None:
+    assert values("/v > 1", f"<v>{text}</v>") == []
+
+
+@pytest.mark.parametrize(
+    ("language", "query", "is_rounded"),
+    [
+        ("xpath", "//v[. mod 97 = 1]", True),
+        ("xpath", "//v[number(concat(., '00')) mod 97 = 1]", True),
+        ("xpath", "//v = 3214282912345698765432161182", True),
+        ("xpath", "//v[. > 5 and . != '1']", False),
+        ("xpath3", "//v[. mod 97 = 1]", True),
+        ("xpath3", "//v[xs:double(.) idiv 10 = 1]", True),
+        ("xpath3", "//v[xs:integer(.) mod 97 = 1]", False),
+    ],
+)
+def test_digits_that_a_double_rounds_are_counted_where_they_matter(language: str, query: str, is_rounded: bool) -> None:
+    broker = Broker()
+    broker.register("s", query, language=language)
+    results = found(
+        broker, "<a><v>3214282912345698765432161182</v><v>0000000000000000098</v><v>10000000000000000</v></a>"
+    )
+    assert [(each.problem, each.values) for each in results] == [
+        ("has more digits than a double keeps", 1)
+    ] * is_rounded
+
+
+@pytest.mark.parametrize(
+    ("language", "query"), [("xquery", "<r>{# mod 97}</r>"), ("xscl", "SELECT <r>{# mod 97}</r> FROM /a->a")]
+)
+def test_check_digits_in_a_result_get_a_warning_without_a_cast(language: str, query: str) -> None:
+    def warnings(operand: str) -> tuple[str, ...]:
+        report = Broker().register_many([("s", query.replace("#", operand), language)])
+        assert not report.refused
+        return report.warnings
+
+    path = "$a/iban" if language == "xscl" else "/a/iban"
+    assert ["write xs:integer(…) mod 97" in each for each in warnings(path)] == [True]
+    assert warnings(f"xs:integer({path})") == ()

@@ -1,8 +1,10 @@
 //! The places where a filter converts text of a document to a number, a date or another type.
 
 use super::reader::Reader;
-use crate::library::{AtomicType, Function, Returns};
-use crate::xpath::ast::{Axis, Binder, CompareOp, Expr, ExprId, NodeTest, PathStart, Query, Step, StepId, Type};
+use crate::library::{self, AtomicType, Function, Returns};
+use crate::xpath::ast::{
+    ArithmeticOp, Axis, Binder, CompareOp, Expr, ExprId, NodeTest, PathStart, Query, Step, StepId, Type,
+};
 use smallvec::{SmallVec, smallvec};
 
 /// One move on the way from the document node to the context of a [`Reading`].
@@ -362,7 +364,37 @@ impl Walk<'_> {
             }
             _ => {}
         }
+        for operand in self.exact_operands(expr) {
+            convert(self.inside_number(operand), Reader::AllDigits);
+        }
         found
+    }
+
+    /// The operands of which every digit matters: a dividend in whole numbers, and what must equal a number.
+    fn exact_operands(&self, expr: ExprId) -> SmallVec<[ExprId; 2]> {
+        use CompareOp::{Equal, NotEqual};
+        use library::ArithmeticOp::{IntegerDivide, Modulo};
+        match self.query.expr(expr) {
+            Expr::Arithmetic(ArithmeticOp::Modulo, a, _) | Expr::Calculate(Modulo | IntegerDivide, a, _) => {
+                smallvec![a]
+            }
+            Expr::Compare(Equal | NotEqual, a, b) | Expr::General(Equal | NotEqual, a, b) => {
+                let sides = [(a, b), (b, a)].into_iter();
+                sides.filter(|(_, other)| self.items(*other) == NUMBERS).map(|(own, _)| own).collect()
+            }
+            _ => SmallVec::new(),
+        }
+    }
+
+    /// `a` for `number(a)` and `xs:double(a)`; otherwise the expression itself.
+    fn inside_number(&self, expr: ExprId) -> ExprId {
+        match self.query.expr(expr) {
+            Expr::Call(Function::Number, list) | Expr::Apply(Function::Number, list) => {
+                self.query.list(list).next().unwrap_or(expr)
+            }
+            Expr::Cast(AtomicType::Double, _, inner) => inner,
+            _ => expr,
+        }
     }
 
     fn items(&self, expr: ExprId) -> Items {

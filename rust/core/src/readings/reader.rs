@@ -4,6 +4,7 @@ use crate::document::Document;
 use crate::library::{self, Atomic, AtomicType, Environment, Function, Item, Meter, Text, parse_double, single};
 use crate::timestamps::{TimeError, parse_date};
 use crate::xpath::evaluate::number::to_number;
+use unicode_properties::{GeneralCategory, UnicodeGeneralCategory};
 
 /// Nobody takes a longer text for a number.
 const NUMBER_BYTES: usize = 64;
@@ -16,6 +17,8 @@ pub(super) enum Reader {
     XPath1,
     /// `number()` of XPath 3.1, which does the same.
     Number,
+    /// To a double whose last digit matters, as in a remainder. Only rounding is a fault; another reader finds the rest.
+    AllDigits,
     /// A cast, written or implied.
     Cast(AtomicType),
     /// A function that parses dates.
@@ -60,6 +63,11 @@ impl Reader {
             Reader::XPath1 => ("is not a number in XPath 1.0".to_owned(), Some(xpath1_advice(text)?)),
             Reader::Number if parse_double(text).is_some() => return None,
             Reader::Number => ("is not a number".to_owned(), Some(number_advice(text)?)),
+            Reader::AllDigits if !is_rounded(shown) => return None,
+            Reader::AllDigits => (
+                "has more digits than a double keeps".to_owned(),
+                Some("`xs:decimal(…)` in the language `xpath3` reads all of them".to_owned()),
+            ),
             Reader::Cast(wanted) => {
                 let failure = library::cast(&Atomic::Untyped(Text::Borrowed(text)), wanted).err()?;
                 match (failure.code(), wanted) {
@@ -74,6 +82,15 @@ impl Reader {
         };
         Some(Fault { problem, advice })
     }
+}
+
+/// Whether a text is a decimal number whose whole part no double has.
+fn is_rounded(text: &str) -> bool {
+    let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
+    let whole = whole.strip_prefix(['+', '-']).unwrap_or(whole).trim_start_matches('0');
+    whole.len() > f64::DIGITS as usize
+        && whole.bytes().chain(decimals.bytes()).all(|byte| byte.is_ascii_digit())
+        && whole.parse::<f64>().is_ok_and(|number| format!("{number:.0}") != whole)
 }
 
 fn date_fault(function: Function, text: &str, document: &Document) -> Option<(String, Option<String>)> {
@@ -126,12 +143,59 @@ fn xpath1_advice(text: &str) -> Option<String> {
     number_advice(text).or_else(|| is_date.then(of_date))
 }
 
-/// How to convert a number with separators, a currency or a unit; `None` if the text is no such number.
+/// How to convert a text that people read as a number or a time of day; `None` if it is neither.
 fn number_advice(text: &str) -> Option<String> {
     if text.len() > NUMBER_BYTES {
         return None;
     }
     let text = text.trim_matches([' ', '\t', '\r', '\n']);
+    foreign_digits_advice(text).or_else(|| clock_advice(text)).or_else(|| formatted_advice(text))
+}
+
+/// For digits of another script, such as `١٢٫٥` and `１２`.
+fn foreign_digits_advice(text: &str) -> Option<String> {
+    const SIGNS: [(char, char); 5] = [('٫', '.'), ('٬', ','), ('．', '.'), ('，', ','), ('－', '-')];
+    let is_digit =
+        |code: &u32| char::from_u32(*code).is_some_and(|c| c.general_category() == GeneralCategory::DecimalNumber);
+    let digit = text.chars().map(u32::from).find(|code| *code > 0x7f && is_digit(code))?;
+    // Unicode has the digits of each script in a row, from zero to nine.
+    let zero = digit - (0..digit).rev().take_while(is_digit).count() as u32 % 10;
+    let digits = (zero..).filter_map(char::from_u32).zip('0'..='9');
+    let pairs: Vec<(char, char)> = digits.chain(SIGNS.into_iter().filter(|(sign, _)| text.contains(*sign))).collect();
+    let translated: String =
+        text.chars().map(|c| pairs.iter().find(|(from, _)| *from == c).map_or(c, |(_, to)| *to)).collect();
+    let (from, to): (String, String) = pairs.into_iter().unzip();
+    let written = format!("`translate(…, '{from}', '{to}')`");
+    if to_number(&translated).is_nan() {
+        let then = clock_advice(&translated).or_else(|| formatted_advice(&translated))?;
+        Some(format!("after {written}, {then}"))
+    } else {
+        Some(format!("{written} reads it"))
+    }
+}
+
+/// For times of day and durations such as `07:04` and `1:30:15`.
+fn clock_advice(text: &str) -> Option<String> {
+    let (hours, rest) = text.split_once(':')?;
+    let (rest, decimals) = rest.split_once('.').unwrap_or((rest, "0"));
+    let is_clock = are_digits(hours)
+        && are_digits(decimals)
+        && rest.len() <= 5
+        && rest.split(':').all(|part| part.len() == 2 && are_digits(part) && part < "60");
+    is_clock
+        .then(|| format!("`translate(…, ':', '')` reads it as {}, in the order of the times", text.replace(':', "")))
+}
+
+fn are_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// For a number with separators, a currency, a unit or a factor, and for a negative one as accountants write it.
+fn formatted_advice(text: &str) -> Option<String> {
+    const FACTORS: [&str; 6] = ["k", "K", "M", "B", "mn", "bn"];
+    const UNITS: [&str; 12] = ["m", "km", "cm", "mm", "g", "kg", "mg", "ml", "s", "ms", "h", "min"];
+    let bracketed = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    let text = bracketed.unwrap_or(text);
     let (start, last) = text.find(|c: char| c.is_ascii_digit()).zip(text.rfind(|c: char| c.is_ascii_digit()))?;
     let (before, digits, after) = (&text[..start], &text[start..=last], &text[last + 1..]);
     // A word counts as a unit only apart from the digits: `A1` and `3a` are names.
@@ -142,7 +206,9 @@ fn number_advice(text: &str) -> Option<String> {
             && (letters == 0 || (letters <= 4 && next.is_some_and(|c| !c.is_alphanumeric() && c != '-')))
     };
     let is_currency = before.chars().all(|c| !c.is_alphabetic() || c.is_ascii_uppercase());
-    if !is_currency || !is_unit(before, before.chars().last()) || !is_unit(after, after.chars().next()) {
+    let is_factor = FACTORS.contains(&after.trim_start());
+    let is_suffix = is_factor || UNITS.contains(&after) || is_unit(after, after.chars().next());
+    if !is_currency || !is_unit(before, before.chars().last()) || !is_suffix {
         return None;
     }
     let (grouping, has_decimal_comma) = separators(digits)?;
@@ -151,11 +217,12 @@ fn number_advice(text: &str) -> Option<String> {
         from.push(',');
         to.push('.');
     }
-    if before.contains('−') {
-        from.push('−');
+    if bracketed.is_some() || before.contains('−') {
+        from.push(if bracketed.is_some() { '(' } else { '−' });
         to.push('-');
     }
-    for c in grouping.into_iter().chain(before.chars().filter(|c| *c != '-')).chain(after.chars()) {
+    let affixes = before.chars().filter(|c| *c != '-').chain(after.chars()).chain(bracketed.map(|_| ')'));
+    for c in grouping.into_iter().chain(affixes) {
         if !from.contains(c) {
             from.push(c);
         }
@@ -163,7 +230,12 @@ fn number_advice(text: &str) -> Option<String> {
     let quote = if from.contains('\'') { '"' } else { '\'' };
     let written = format!("`translate(…, {quote}{from}{quote}, '{to}')`");
     match (grouping, after.contains(['-', '−'])) {
+        (_, true) if after.trim().chars().count() == 1 => Some(format!("{written} reads it without its minus sign")),
         (_, true) => None,
+        _ if is_factor => {
+            Some(format!("{written} reads it; if `{}` is a factor, multiply by that", after.trim_start()))
+        }
+        _ if bracketed.is_some() => Some(format!("{written} reads it as a negative number")),
         (Some(','), _) if digits.len() <= 7 && !digits.contains('.') => {
             Some(format!("{written} reads it if the comma separates thousands"))
         }
@@ -173,7 +245,6 @@ fn number_advice(text: &str) -> Option<String> {
 
 /// The sign between the thousands of digits such as `1.250,00`, and whether a comma stands before their decimals.
 fn separators(digits: &str) -> Option<(Option<char>, bool)> {
-    let are_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     ['.', ','].into_iter().find_map(|point| {
         let (whole, decimals) = digits.split_once(point).unwrap_or((digits, "0"));
         let grouping = whole.chars().find(|c| !c.is_ascii_digit());
