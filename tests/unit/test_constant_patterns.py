@@ -115,3 +115,24 @@ def test_a_store_keeps_matching_what_an_earlier_release_accepted(tmp_path: Path)
 def test_xpath_takes_only_literals() -> None:
     with pytest.raises(errors.SubscriptionError, match="string literal"):
         Broker().register("s", r"/a[matches(., concat('\b', 'cat'))]")
+
+
+def _chain(length: int, pattern: str) -> str:
+    steps = "".join(f", $v{at + 1} := $v{at}" for at in range(length))
+    return f"let $v0 := '{pattern}'{steps} return matches(., $v{length})"
+
+
+@pytest.mark.parametrize("language", ["xpath3", "xquery", "xscl"])
+def test_a_pattern_is_checked_or_gets_a_warning(language: str) -> None:
+    def warnings(expression: str) -> list[bool]:
+        report = Broker().register_many([_subscription(language, expression)])
+        assert not report.refused
+        return ["too many steps or cases to be checked" in each for each in report.warnings]
+
+    with pytest.raises(errors.QuerySyntaxError, match="FORX0002"):
+        Broker().register(_subscription(language, _chain(100, r"\b")))
+    assert warnings(_chain(100, "cat")) == []
+    calls = "".join(f", $v{at + 1} := concat(lower-case($v{at}), '')" for at in range(100))
+    assert warnings(f"let $v0 := '('{calls} return matches(., $v100)") == [True]
+    branches = ", ".join(f"if (@k{at}) then 'a' else 'b'" for at in range(30))
+    assert warnings(f"matches(., concat({branches}, '('))") == [True]

@@ -69,7 +69,7 @@ pub fn split(module: &Module, limits: QueryLimits) -> Option<Split> {
         body
     };
     let lines = |fill: &dyn Fn(usize) -> Option<Expr>| {
-        needs(&Module { body: without_unused(filled(fill)), slots: module.slots, second_document: None })
+        needs(&Module { body: without_unused(filled(fill)), second_document: None, ..*module })
     };
     let kept = lines(&|_| None)?;
     let further = |number: usize, expr: &Expr| {

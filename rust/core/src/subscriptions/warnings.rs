@@ -2,10 +2,15 @@
 
 use super::View;
 use crate::index::{MANY_UNINDEXED, Segment, unindexed_warning};
-use crate::xpath::ast::{Cell, Query};
+use crate::transform::expression_warning;
+use crate::xpath::ast::{Cell, Expr, Function, Query};
 use crate::xpath::display::Printer;
 use crate::xpath::misleading;
+use crate::xpath::parser::{QueryLimits, StaticContext};
 use crate::xpath::symbols::SymbolTable;
+use crate::xquery::patterns::UNCHECKED_PATTERN;
+use crate::xscl::ast::Select;
+use crate::{xquery, xscl};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use std::hash::BuildHasher;
@@ -22,6 +27,19 @@ fn form(query: Query<'_>, symbols: &dyn SymbolTable, cells: &mut Vec<Cell>) -> u
         });
         // Sums, since segments order equal cells differently.
         hasher.hash_one((bare.map_references(|_| 0), name)).wrapping_add(all)
+    })
+}
+
+/// For parsing a registered query again, with the checks of registration.
+const CHECKING: QueryLimits = QueryLimits { is_stored: false, ..QueryLimits::STORED };
+
+/// Whether a filter has a pattern, flags or a replacement that is no literal.
+fn computes_pattern(query: Query<'_>) -> bool {
+    (0..query.cells.len() as u32).any(|id| match query.as_expr(id) {
+        Some(Expr::Apply(Function::Matches | Function::Replace | Function::Tokenize, arguments)) => {
+            query.list(arguments).skip(1).any(|argument| !matches!(query.expr(argument), Expr::StringConstant(_)))
+        }
+        _ => false,
     })
 }
 
@@ -54,6 +72,7 @@ impl View {
                 let plans = &self.transformations;
                 let warning = plans.find(id).and_then(|(number, own)| plans.segments[number].segment.warning_of(own));
                 found.extend(warning.map(|warning| (place, warning.to_owned())));
+                found.extend(self.join_warning(id).map(|warning| (place, warning)));
                 continue;
             };
             let segment = &self.filters.segments[number].segment;
@@ -78,7 +97,10 @@ impl View {
                 symbols,
                 prefixes: Some(&prefixes),
             };
-            let mut reads_constants = false;
+            let mut reads_constants = computes_pattern(printer.query);
+            if reads_constants && self.has_unchecked_pattern(id) {
+                found.push((place, UNCHECKED_PATTERN.to_owned()));
+            }
             match misleading::warning(printer, &mut reads_constants) {
                 Some(warning) => found.push((place, warning)),
                 None if !reads_constants && signature.rows.len() > 1 => {
@@ -88,6 +110,29 @@ impl View {
             }
         }
         found
+    }
+
+    /// The index keeps no syntax tree of an `xpath3` filter, so its canonical text is parsed.
+    fn has_unchecked_pattern(&self, id: &str) -> bool {
+        self.get(id).is_some_and(|known| {
+            let namespaces: Vec<(&str, &str)> =
+                known.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+            let context =
+                StaticContext { namespaces: &namespaces, ignore_namespaces: known.ignore_namespaces, limits: CHECKING };
+            xquery::filter::module(&known.query, &context).is_ok_and(|module| module.has_unchecked_pattern)
+        })
+    }
+
+    fn join_warning(&self, id: &str) -> Option<String> {
+        // Most joins are not worth parsing again.
+        let words = ["matches", "replace", "tokenize", "mod"];
+        let join = self.joins.find(id).filter(|join| words.iter().any(|word| join.query.contains(word)))?;
+        let namespaces: Vec<(&str, &str)> = join.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let context = xquery::parser::StaticContext { namespaces: &namespaces, limits: CHECKING };
+        match xscl::parser::parse(&join.query, &context).ok()?.select {
+            Select::Construct { module, .. } => expression_warning(&module),
+            Select::Roots => None,
+        }
     }
 
     fn unindexed_warning(&self, form: u64) -> Option<String> {

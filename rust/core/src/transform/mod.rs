@@ -19,6 +19,7 @@ mod warning;
 
 pub use necessary::{NecessaryFilter, item_filter};
 pub use segment::filters_of;
+pub(crate) use warning::expression_warning;
 pub use warning::warning;
 
 /// Transformations that change while documents are transformed.

@@ -1,7 +1,8 @@
 //! Queries that are valid, but seldom mean what they do.
 
 use crate::library::{AtomicType, ItemType, Returns};
-use crate::xquery::ast::{Expr, Function, Module, Step, TypeOp};
+use crate::xquery::ast::{ArithmeticOp, Expr, Function, Literal, Module, Step, TypeOp};
+use crate::xquery::patterns::UNCHECKED_PATTERN;
 
 /// What the author of a transformation should be told at registration, if anything.
 pub fn warning(module: &Module) -> Option<String> {
@@ -16,7 +17,33 @@ pub fn warning(module: &Module) -> Option<String> {
          xpath3 filter, or write: if (condition) then result else ()"
             .to_owned()
     });
-    document.into_iter().chain(boolean).reduce(|first, second| format!("{first}; {second}"))
+    let all = document.into_iter().chain(boolean).chain(expression_warning(module));
+    all.reduce(|first, second| format!("{first}; {second}"))
+}
+
+/// The part of [`warning`] that also applies to the constructor of a join.
+pub(crate) fn expression_warning(module: &Module) -> Option<String> {
+    if module.has_unchecked_pattern {
+        return Some(UNCHECKED_PATTERN.to_owned());
+    }
+    rounds_checked_digits(&module.body).then(|| {
+        "`mod 97` takes text as a double, which rounds beyond 15 digits, as those of an IBAN; write xs:integer(…) mod 97"
+            .to_owned()
+    })
+}
+
+/// Whether the check digits of ISO 7064 are computed anywhere from a node or from `number()`.
+fn rounds_checked_digits(expr: &Expr) -> bool {
+    if let Expr::Arithmetic(ArithmeticOp::Modulo, dividend, divisor) = expr
+        && **divisor == Expr::Literal(Literal::Integer(97))
+    {
+        match &**dividend {
+            Expr::Context | Expr::Call(Function::Number, _) => return true,
+            Expr::Path(path) if !matches!(path.steps.last(), Some(Step::Expr(_))) => return true,
+            _ => {}
+        }
+    }
+    expr.operands_ref().into_iter().any(|(operand, _)| rounds_checked_digits(operand))
 }
 
 /// Whether the result is a truth value that may be false, once or for each tuple.

@@ -348,4 +348,6 @@ pub struct Module {
     pub slots: Slot,
     /// The URI in its calls of `doc()`, if it also reads the context document: they are the same document.
     pub second_document: Option<Box<str>>,
+    /// Whether the check of its computed patterns was cut short.
+    pub has_unchecked_pattern: bool,
 }

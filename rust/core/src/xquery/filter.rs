@@ -1,5 +1,6 @@
 //! `xpath3` filters: XPath 3.1 read by the XQuery parser, and lowered to cells.
 
+use super::ast::Module;
 use super::error::{XQueryError, XQueryErrorKind};
 use super::lower::Lowering;
 use super::parser::{self, Dialect, Parser};
@@ -18,13 +19,18 @@ pub fn parse(
     symbols: &mut dyn SymbolTable,
     builder: &mut QueryBuilder,
 ) -> Result<ExprId, XPathError> {
+    let module = module(text, context).map_err(refusal)?;
+    let root = Lowering::of_filter(builder, symbols, context.ignore_namespaces).expr(&module.body);
+    Ok(builder.mark_xpath3(root))
+}
+
+/// The syntax tree of an `xpath3` filter.
+pub(crate) fn module(text: &str, context: &StaticContext<'_>) -> Result<Module, XQueryError> {
     let mut parser =
         Parser::new(text, &parser::StaticContext { namespaces: context.namespaces, limits: context.limits });
     parser.dialect = Dialect::XPath3;
     parser.ignore_namespaces = context.ignore_namespaces;
-    let module = parser.module().map_err(refusal)?;
-    let root = Lowering::of_filter(builder, symbols, context.ignore_namespaces).expr(&module.body);
-    Ok(builder.mark_xpath3(root))
+    parser.module()
 }
 
 fn refusal(XQueryError { kind, message, offset, line, column }: XQueryError) -> XPathError {

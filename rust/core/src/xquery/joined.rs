@@ -31,8 +31,8 @@ pub(crate) fn parse_constructor<'t>(
     let (_, first) = read(text, start, context, &[])?;
     let names: Vec<Name> = first.free.iter().map(|(name, _)| name.clone()).collect();
     let (body, second) = read(text, start, context, &names)?;
-    second.check_computed_patterns(&body)?;
-    let module = Module { body, slots: second.constructed.len() as Slot, second_document: None };
+    let has_unchecked_pattern = second.check_computed_patterns(&body)?;
+    let module = Module { body, slots: second.constructed.len() as Slot, second_document: None, has_unchecked_pattern };
     let variables = first.free.into_iter().map(|(name, offset)| (name.local, offset)).collect();
     Ok(Constructor { module, end: second.at, variables })
 }

@@ -14,7 +14,7 @@ pub(crate) mod lower;
 mod operators;
 pub mod parser;
 mod paths;
-mod patterns;
+pub(crate) mod patterns;
 mod prolog;
 mod types;
 mod visit;

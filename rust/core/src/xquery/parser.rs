@@ -161,9 +161,9 @@ impl<'t> Parser<'t> {
         if self.at < text.len() {
             return Err(self.unexpected("the end of the query or an operator"));
         }
-        self.check_computed_patterns(&body)?;
+        let has_unchecked_pattern = self.check_computed_patterns(&body)?;
         let second_document = self.document_uri.filter(|_| self.reads_context).map(Into::into);
-        Ok(Module { body, slots: self.constructed.len() as Slot, second_document })
+        Ok(Module { body, slots: self.constructed.len() as Slot, second_document, has_unchecked_pattern })
     }
 
     /// A parser that looks ahead from here for namespace declarations alone; it knows no names and takes all.

@@ -13,12 +13,16 @@ use crate::library::{
 };
 use std::sync::LazyLock;
 
-/// What the check of one query may cost. A pattern that takes more to work out is left to each document.
+/// What the check of one query may cost. A pattern that takes more to work out gets a warning.
 const MOST_COST: u64 = 5_000_000;
 /// Cost of looking at one expression.
 const STEP: u64 = 16;
 /// How many expressions and variables may lie between a call and its constants.
-const MOST_DEPTH: usize = 48;
+const MOST_DEPTH: usize = 256;
+
+/// The warning for a query whose check reached one of these limits.
+pub(crate) const UNCHECKED_PATTERN: &str = "a computed pattern has too many steps or cases to be checked at registration; \
+    if it is invalid, its call fails on every document: write it as a literal, or try it with `sardonyx explain`";
 
 /// Functions of atomic values do not look at the document.
 static NO_DOCUMENT: LazyLock<Document> =
@@ -60,21 +64,24 @@ impl Parser<'_> {
     }
 
     /// Refuses a query in which a call may get a constant pattern, flags or replacement that is invalid.
-    pub(super) fn check_computed_patterns(&self, body: &Expr) -> Parsed<()> {
+    /// Gives whether the check was cut short by its limits.
+    pub(super) fn check_computed_patterns(&self, body: &Expr) -> Parsed<bool> {
         if self.pattern_calls.is_empty() || self.limits.is_stored {
-            return Ok(());
+            return Ok(false);
         }
         let mut constants = Constants {
             variables: vec![None; self.constructed.len()],
             guards: Vec::new(),
             calls: 0,
             depth: 0,
+            was_too_deep: false,
             meter: Meter::new(MOST_COST),
         };
         constants.check(body, None).or_else(|(function, argument, failure)| {
             let offset = self.pattern_calls.get(constants.calls).and_then(|places| places.get(argument));
             self.refuse_pattern(function, failure, offset.copied().unwrap_or(0))
-        })
+        })?;
+        Ok(constants.was_too_deep || constants.meter.charge(0).is_err())
     }
 }
 
@@ -113,6 +120,7 @@ struct Constants<'e> {
     /// How many calls with computed arguments have passed the check.
     calls: usize,
     depth: usize,
+    was_too_deep: bool,
     meter: Meter,
 }
 
@@ -243,6 +251,7 @@ impl<'e> Constants<'e> {
 
     /// Runs `work` one level deeper; gives nothing beyond the limits.
     fn nested<T>(&mut self, case: &Case<'e>, work: impl FnOnce(&mut Self) -> Known<'e, T>) -> Known<'e, T> {
+        self.was_too_deep |= self.depth == MOST_DEPTH;
         if self.depth == MOST_DEPTH || self.pay(case, 0).is_none() {
             return Vec::new();
         }
