@@ -188,3 +188,45 @@ def test_registering_a_join_again_warns_that_it_forgets() -> None:
     assert len(broker.publish("<off k='1'/>")) == 0
     (warning,) = broker.register_many([join, Subscription("new", JOIN, "xscl")]).warnings
     assert ("'soon'" in warning, "more)" in warning) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("text", "moment"),
+    [
+        ("2026-05-04 13h30", "13:30:00"),
+        ("04.05.2026 13 h 30 CEST", "11:30:00"),
+        ("4 May 2026 9H05", "09:05:00"),
+        ("2026-05-04 13h30m15s +02:00", "11:30:15"),
+        ("2026-05-04 13h", "13:00:00"),
+        ("04.05.2026, 13:30 Uhr", "13:30:00"),
+    ],
+)
+def test_times_with_the_sign_of_hours(text: str, moment: str) -> None:
+    assert parse_time(text).isoformat() == f"2026-05-04T{moment}+00:00"
+
+
+@pytest.mark.parametrize("text", ["2026-05-04 13h75", "2026-05-04 13h3", "2026-05-04 13u30"])
+def test_a_wrong_time_of_day_is_not_blamed_on_the_zone(text: str) -> None:
+    with pytest.raises(ValueError, match="is no timestamp"):
+        parse_time(text)
+
+
+@pytest.mark.parametrize(
+    ("times", "meaning"),
+    [
+        (["260504", "260505"], "YYMMDD"),
+        (["2019", "2020"], "a year,"),
+        (["202605", "202606"], "a year and a month"),
+        (["46146.5", "46147"], "day number"),
+        (["1", "2019", "260504"], None),
+        (["20260504", "20260505"], None),
+    ],
+)
+def test_seconds_that_look_like_dates_get_one_warning(
+    times: list[str], meaning: str | None, caplog: pytest.LogCaptureFixture
+) -> None:
+    broker = Broker(BrokerSettings(joins={"timestamps": {"s": "/e/@at"}, "lateness": "1 h"}))
+    broker.register("pair", "/e->a[@k->x] FOLLOWED BY{x = y, 30 d} /e->b[@k->y]", language="xscl")
+    reports = [broker.publish(Document(at, f"<e k='1' at='{at}'/>", "s")) for at in times]
+    assert [len(each) for each in reports] == list(range(len(times)))
+    assert [str(meaning) in each for each in caplog.messages] == ([] if meaning is None else [True])

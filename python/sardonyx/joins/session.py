@@ -16,6 +16,7 @@ from sardonyx import _core
 from sardonyx.errors import EncodingError
 from sardonyx.inputs.parsed import trees_of
 from sardonyx.inputs.payloads import arrivals_us, single
+from sardonyx.joins.small_times import SmallTimes
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
 
@@ -136,6 +137,7 @@ class JoinSession:
         """An empty state."""
         self.state = _core.JoinState(cost_limit=cost_limit, **settings.for_core())
         self._reception = Reception(settings)
+        self._small_times, self._lateness_us = SmallTimes(), microseconds(settings.lateness)
 
     def publish(
         self, index: _core.Index, documents: Sequence[Document], together: bool, threads: int, now: datetime
@@ -156,6 +158,7 @@ class JoinSession:
         said = self.state.publish(
             index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, trees
         )
+        self._small_times.see(self.state.watermark_us, self._lateness_us)
         derived, errors = said["derived"], said["errors"]
         if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
             return Joined((), (), (), (), said["repetitions"], said["view"])

@@ -158,7 +158,7 @@ impl<'t> Reader<'t> {
         Some(midnight(day) + time - self.zone()?)
     }
 
-    /// The time of day, with or without separators; minutes and seconds may be missing.
+    /// The time of day, with or without separators, or as `13h30` or `13h30m15s`; minutes and seconds may be missing.
     fn time(&mut self) -> Option<i64> {
         let is_basic = self.digits() > 2;
         let mut hour = self.number(1..=2)?;
@@ -171,13 +171,22 @@ impl<'t> Reader<'t> {
             Some(separator) if reader.one_of(&[separator]).is_some() => reader.number(1..=2).map(Some),
             _ => Some(None),
         };
-        let minute = next(self)?;
-        let second = if minute.is_some() { next(self)? } else { None };
+        let has_units = !is_basic && self.unit(&["h", "H"], true);
+        let (minute, second) = if has_units {
+            let minute = self.number(2..=2)?;
+            let second = if self.unit(&["m", "min"], true) { Some(self.number(2..=2)?) } else { None };
+            (Some(minute), second)
+        } else {
+            let minute = next(self)?;
+            (minute, if minute.is_some() { next(self)? } else { None })
+        };
         let mut fraction = 0;
         if second.is_some() && self.one_of(b".,").is_some() {
             let digits = self.skip(b"0123456789");
             fraction = (!digits.is_empty()).then(|| millionths(digits))?;
         }
+        // A capital `H`, `M` or `S` at the end is a military time zone.
+        self.unit(if has_units { &["m", "min", "s"] } else { &["h", "hrs", "Uhr"] }, false);
         let before = self.rest;
         self.spaces();
         match self.word().to_ascii_lowercase().as_slice() {
@@ -192,6 +201,21 @@ impl<'t> Reader<'t> {
         (minute < 60 && second <= 60 && (hour < 24 || time == 24 * HOUR)).then_some(time)
     }
 
+    /// Takes one of the names of a unit, with the spaces around it if it stands `before_digits`.
+    fn unit(&mut self, names: &[&str], before_digits: bool) -> bool {
+        let before = self.rest;
+        self.spaces();
+        let word = self.word();
+        if before_digits {
+            self.spaces();
+        }
+        let is_taken = names.iter().any(|name| name.as_bytes() == word) && (!before_digits || self.digits() == 2);
+        if !is_taken {
+            self.rest = before;
+        }
+        is_taken
+    }
+
     /// The offset from UTC: a name, a number, or both as in `GMT+0200 (CEST)`. Without any it is 0.
     fn zone(&mut self) -> Option<i64> {
         let before = self.rest;
@@ -200,7 +224,7 @@ impl<'t> Reader<'t> {
         let is_named = |names: &str| names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name));
         let named = ZONES.iter().find(|(_, names)| is_named(names)).map(|(minutes, _)| minutes * MINUTE);
         if named.is_none() && !name.is_empty() {
-            if name.len() <= 5 && self.rest.iter().all(|byte| b" 0123456789".contains(byte)) {
+            if name.len() <= 5 && self.digits() == 0 && self.rest.iter().all(|byte| b" 0123456789".contains(byte)) {
                 self.error = ZONE_NAME;
             }
             return None;
