@@ -250,8 +250,11 @@ class Index:
         matcher: Matcher = "inverted",
         node_limit: int = 1000,
         arrival_us: int | None = None,
-    ) -> list[tuple[str, list[MatchedNode]]]:
-        """As `match`, with the nodes that each selected; none for transformations and values that are no node-sets."""
+    ) -> list[tuple[str, list[MatchedNode], int]]:
+        """As `match`, with the nodes that each selected, and how many more there are beyond `node_limit`.
+
+        There are none for transformations and values that are no node-sets.
+        """
     def first_nodes(self, payload: bytes | str) -> list[tuple[str, str, str]]:
         """For each filter that selects a node, sorted: its id, and the first node's unprefixed step and string-value.
 
@@ -335,11 +338,12 @@ class Index:
         """
     def transformation_groups(
         self, payload: bytes | str, stream: str | None = None, arrival_us: int | None = None
-    ) -> list[tuple[str, list[list[list[str]]]]]:
+    ) -> tuple[list[tuple[str, list[list[list[str]]]]], list[tuple[str, str]]]:
         """The results of a document as groups of lists, before any XML is constructed, sorted by subscription.
 
         A group belongs to one binding of the outermost FLWR expression; its lists hold the XML text of the nodes (the
-        value of attributes) of each path that is returned, in the order of the query.
+        value of attributes) of each path that is returned, in the order of the query. The second list has the
+        transformations that fail, each with the reason.
         """
     def profile_transformations(
         self, documents: Sequence[Document], form: Literal["groups", "text"] = "groups", passes: int = 1
@@ -575,8 +579,11 @@ class JoinState:
         """Stage 2 alone: `publish` of what `witnesses` gave with the same index, all of it arriving at once."""
     def save(self, index: Index) -> bytes:
         """The state as bytes, and what it means."""
-    def restore(self, index: Index, saved: bytes) -> None:
-        """Go on where a saved state was; raises `IndexFormatError`."""
+    def restore(self, index: Index, saved: bytes) -> tuple[list[str], list[str]]:
+        """Go on where a saved state was; raises `IndexFormatError`.
+
+        Returns the ids of the saved joins whose state is dropped: those that have changed, and those that are missing.
+        """
     def stats(self) -> dict[str, int]:
         """Counters and sizes, all named `join_...`; docs/internals/joins.md describes each."""
     @property

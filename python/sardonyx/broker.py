@@ -33,7 +33,7 @@ from sardonyx.errors import (
 from sardonyx.explanation import Explanation
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.restarts import RESTARTED, join_rows, restart_warnings, restarted
+from sardonyx.joins.restarts import RESTARTED, dropped_state_warnings, join_rows, restart_warnings, restarted
 from sardonyx.joins.session import JoinSession, dated, sharing
 from sardonyx.model import (
     FILTER_LANGUAGES,
@@ -44,7 +44,7 @@ from sardonyx.model import (
     Subscription,
 )
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
+from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions import tabular, typography, unreadable
 from sardonyx.subscriptions.cautions import Cautions, caution
@@ -399,10 +399,10 @@ class Broker(OldBroker):
     def match(self, document: Document | bytes | str, nodes: bool = False) -> list[str] | list[MatchResult]:
         """The ids of the subscriptions that a document satisfies, sorted.
 
-        With `nodes`, each comes with the nodes that its query selected (at most `BrokerSettings.node_limit`);
-        `transform` gives the results of transformations. Raises `DocumentError` if the document cannot be processed,
-        and `CostLimitError` if a query costs too much on it (`match_batch` reports that query, and evaluates all
-        others).
+        With `nodes`, each comes with the nodes that its query selected. Those beyond `BrokerSettings.node_limit` are
+        counted in `MatchResult.omitted`, with a warning unless you have set that limit. `transform` gives the results
+        of transformations. Raises `DocumentError` if the document cannot be processed, and `CostLimitError` if a query
+        costs too much on it (`match_batch` reports that query, and evaluates all others).
 
         >>> broker = Broker()
         >>> broker.register("cheap", "/shop/item[price < 10]")
@@ -417,7 +417,10 @@ class Broker(OldBroker):
         except DocumentError as error:
             error.document_id = name
             raise
-        return [MatchResult(who, tuple(MatchedNode(**node) for node in selected)) for who, selected in found]
+        results = [MatchResult(who, tuple(MatchedNode(**node) for node in own), more) for who, own, more in found]
+        if "node_limit" not in self._settings.model_fields_set and (warning := omitted_nodes(results)):
+            warn(warning, stacklevel=2)
+        return results
 
     def results(self, document: Document | bytes | str, *, shares: int = 1) -> list[tuple[str, str | None]]:
         """As `match`, each id with the result of its transformation, or None for filters.
@@ -652,7 +655,7 @@ class Broker(OldBroker):
 
         There is one group for each binding of the outermost `for`. It has a list for each returned path, in the order
         of the query, with the XML text of the nodes, or the values of attributes. Transformations that select nothing
-        or fail on the document are left out. Raises `DocumentError`.
+        are left out; so are those that fail on the document, with a warning. Raises `DocumentError`.
 
         >>> broker = Broker()
         >>> broker.register("t", "<r>{for $i in //i return <x>{$i/a}{$i/b}</x>}</r>", language="xquery")
@@ -661,7 +664,11 @@ class Broker(OldBroker):
         """
         payload, stream, name, arrival = payloads.single(document)
         with payloads.named(name):
-            return dict(self._index.transformation_groups(payload, stream, arrival))
+            groups, failed = self._index.transformation_groups(payload, stream, arrival)
+        if failed:
+            who, reason = failed[0]
+            warn(f"failed transformations are left out: {len(failed):,}, such as {who!r}: {reason}", stacklevel=2)
+        return dict(groups)
 
     def save(self, path: str | os.PathLike[str]) -> str:
         """Write all subscriptions to one file, atomically; returns the hash of its content.
@@ -687,7 +694,8 @@ class Broker(OldBroker):
         """Restore the join state that `save_state` wrote.
 
         Subscriptions that were there with the same query join the documents of that time; others join those published
-        from now on. Raises `IndexFormatError` if the file is not a saved state, is damaged, or is from a newer release.
+        from now on. A warning names the saved joins that have changed or are not registered, since their state is
+        dropped. Raises `IndexFormatError` if the file is not a saved state, is damaged, or is from a newer release.
 
         >>> import tempfile, pathlib
         >>> query = "//order->o[sku->a] JOIN{a = b, 1 h} //ship->s[sku->b]"
@@ -705,16 +713,20 @@ class Broker(OldBroker):
         with open(local_path(path, "the state file"), "rb") as file:
             saved = file.read()
         try:
-            self._load_state(saved)
+            changed, missing = self._load_state(saved)
         except IndexFormatError as error:
             raise IndexFormatError(f"state file '{os.fspath(path)}': {error.message}") from None
+        for warning in dropped_state_warnings(changed, missing):
+            warn(f"state file '{os.fspath(path)}': {warning}", stacklevel=2)
 
     def _dump_state(self) -> bytes:
         return self._session.state.save(self._index)
 
-    def _load_state(self, saved: bytes) -> None:
-        self._session.state.restore(self._index, saved)
+    def _load_state(self, saved: bytes) -> tuple[list[str], list[str]]:
+        """Returns the saved joins that have changed, and those that are missing."""
+        dropped = self._session.state.restore(self._index, saved)
         self._has_joined = self._session.state.watermark_us is not None
+        return dropped if self._has_joined else ([], [])
 
     def stats(self) -> dict[str, int]:
         """Counters and sizes of the index; docs/internals/index-at-scale.md describes each of them.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
@@ -66,6 +66,14 @@ class MatchResult:
     """The subscription."""
     nodes: tuple[MatchedNode, ...]
     """The nodes, in document order. There are none for transformations, nor for a boolean, number or string."""
+    omitted: int = field(default=0, repr=False, compare=False)
+    """How many more nodes the query selected, beyond `BrokerSettings.node_limit`."""
+
+
+def omitted_nodes(results: Iterable[MatchResult]) -> str | None:
+    """The warning for the first of some results that lacks nodes, if any does."""
+    cut = next((each for each in results if each.omitted), None)
+    return cut and f"{cut.subscription_id!r} selects more than the {len(cut.nodes):,} nodes given (setting node_limit)"
 
 
 @compat.keywords(seconds=SECONDS)

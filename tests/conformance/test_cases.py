@@ -175,7 +175,7 @@ def test_overlapping() -> None:
     index.register(engine.table(rows))
     document = payload(case["documents"][0])
     assert [[1, [int(key) for key in index.match(document)]]] == case["expected"]["deliveries"]
-    assert [[node["path"] for node in nodes] for _, nodes in index.match_nodes(document)] == [
+    assert [[node["path"] for node in nodes] for _, nodes, _ in index.match_nodes(document)] == [
         ["/r/a[1]", "/r/a[2]", "/r/a[3]"]
     ] * 2
 

@@ -81,7 +81,7 @@ def test_nodes(case: Case) -> None:
     queries = list(case.nodes)
     index = engine.index(queries, case.namespaces, limits=case.limits)
     for position, payload in enumerate(case.accepted):
-        found = {queries[int(key)]: [node["value"] for node in nodes] for key, nodes in index.match_nodes(payload)}
+        found = {queries[int(key)]: [node["value"] for node in nodes] for key, nodes, _ in index.match_nodes(payload)}
         assert found == {query: values[position] for query, values in case.nodes.items() if values[position]}
 
 

@@ -66,8 +66,8 @@ def test_answer_nodes(group: str) -> None:
         tree: Any = etree.parse(str(path))
         recorded = answers(group, position)
         found = index.match_nodes(path.read_bytes(), node_limit=100_000)
-        assert sorted(int(subscription_id) for subscription_id, _ in found) == sorted(recorded)
-        for subscription_id, nodes in found:
+        assert sorted(int(subscription_id) for subscription_id, *_ in found) == sorted(recorded)
+        for subscription_id, nodes, _ in found:
             elements = [tree.xpath(node["path"]) for node in nodes]
             assert all(len(hits) == 1 for hits in elements), "a path names one node"
             expected = etree.fromstring(f"<answers>{recorded[int(subscription_id)]}</answers>")

@@ -110,8 +110,8 @@ def test_nodes_are_libxml2s() -> None:
         index = engine.index([query.text() for query in queries], NAMESPACES)
         oracle = libxml2.Oracle(libxml2.mapped(document.text).encode(document.encoding), NAMESPACES)
         found = index.match_nodes(document.payload)
-        assert [key for key, _ in found] == index.match(document.payload)
-        for key, nodes in found:
+        assert [key for key, *_ in found] == index.match(document.payload)
+        for key, nodes, _ in found:
             text = libxml2.mapped(queries[int(key)].text())
             value = oracle.value(text)
             if not isinstance(value, list):
@@ -140,7 +140,7 @@ def test_node_limit() -> None:
     """At most `node_limit` nodes, the first ones in document order."""
     index = engine.index(["//a"])
     payload = b"<r>" + b"".join(b"<a>%d</a>" % i for i in range(10)) + b"</r>"
-    [(key, nodes)] = index.match_nodes(payload, node_limit=3)
+    [(key, nodes, _)] = index.match_nodes(payload, node_limit=3)
     assert key == "0"
     assert [node["value"] for node in nodes] == ["0", "1", "2"]
 

@@ -216,7 +216,7 @@ def test_strategies_agree() -> None:
                     assert [tuple(pair) for pair in subject.transform(payload)] == expected, (group.name, name, payload)
                 told = {key for key, _ in expected}
                 for strategy in STRATEGIES[:4]:
-                    grouped = dict(subjects[strategy, 0].transformation_groups(payload))
+                    grouped = dict(subjects[strategy, 0].transformation_groups(payload)[0])
                     quiet = {key for key in told if not population.rows[key]["notify_empty"]}
                     assert quiet <= set(grouped) <= told, (group.name, strategy, payload)
         for key in population.rows:

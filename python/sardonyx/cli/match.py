@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, replace
@@ -25,7 +26,7 @@ from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
 from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.reports import MatchResult
+from sardonyx.reports import MatchResult, omitted_nodes
 from sardonyx.settings import MatcherName
 from sardonyx.subscriptions.unreadable import CUT_SHORT, UnreadableTally
 
@@ -224,7 +225,8 @@ def _match(
 def _select(broker: Broker, document: Document, outcome: Outcome) -> None:
     """Add the nodes that the filters select. If that fails, the matches stay, without their nodes."""
     try:
-        outcome.selections.extend(broker.match(document, nodes=True))
+        with warnings.catch_warnings(action="ignore"):  # of omitted nodes, which are reported below
+            outcome.selections.extend(broker.match(document, nodes=True))
     except (DocumentError, EvaluationError) as error:
         outcome.selections.extend(MatchResult(who, ()) for who in outcome.found)
         if outcome.letters:
@@ -232,9 +234,8 @@ def _select(broker: Broker, document: Document, outcome: Outcome) -> None:
         else:
             error.document_id = document.document_id
             outcome.letters.append(DeadLetter.of(error))
-    limit = broker.settings.node_limit
-    if full := [each.subscription_id for each in outcome.selections if len(each.nodes) == limit]:
-        common.warn(f"{outcome.name}: {full[0]!r} may select more than the {limit:,} nodes shown (setting node_limit)")
+    if warning := omitted_nodes(outcome.selections):
+        common.warn(f"{outcome.name}: {warning}")
 
 
 def _warn_of(unreadable: UnreadableTally) -> None:

@@ -1,4 +1,4 @@
-"""Warnings for joins that are registered again, and so forget the documents that they have seen."""
+"""Warnings for joins that are registered again or restored in part, and so forget the documents that they have seen."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pyarrow.compute as pc
 from sardonyx import _core
 from sardonyx.subscriptions.cautions import caution
 
-__all__ = ["RESTARTED", "join_rows", "restart_warnings", "restarted"]
+__all__ = ["RESTARTED", "dropped_state_warnings", "join_rows", "restart_warnings", "restarted"]
 
 RESTARTED = (
     "it replaces a join of the same id and starts with an empty state, so the documents published before no longer "
@@ -37,3 +37,12 @@ def restarted(index: _core.Index, rows: Iterable[Mapping[str, Any]]) -> list[str
 def restart_warnings(ids: Collection[str]) -> list[str]:
     """One warning for all joins that were replaced, or none."""
     return [caution(min(ids), RESTARTED, others=len(ids) - 1)] if ids else []
+
+
+def dropped_state_warnings(changed: Collection[str], missing: Collection[str]) -> list[str]:
+    """The warnings for saved joins whose state was not restored."""
+    reasons = {
+        "have changed since, and start with an empty state": changed,
+        "are not registered, and lose their state (register joins before you restore it)": missing,
+    }
+    return [f"saved joins that {why}: {len(ids):,}, such as {min(ids)!r}" for why, ids in reasons.items() if ids]

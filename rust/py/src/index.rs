@@ -39,6 +39,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// Values with the ids of their subscriptions.
+type ById<T> = Vec<(String, T)>;
+
 /// Parses a filter.
 #[pyfunction]
 #[pyo3(signature = (query, namespaces=None, ignore_namespaces=false, limits=None))]
@@ -426,11 +429,14 @@ impl Index {
             let matches = self.match_one(snapshot, &document, stream, matcher, 1)?;
             let mut found = self.selected_nodes(snapshot, &document, &source, &matches, node_limit)?;
             let answers = self.transform_one(&view.transformations, &document, stream, 1)?;
-            found.extend(answers.ids.into_iter().map(|(id, _)| (id, Vec::new())));
+            found.extend(answers.ids.into_iter().map(|(id, _)| (id, Vec::new(), 0)));
             Ok(found)
         })?;
         found.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        let rows = found.iter().map(|(id, nodes)| Ok((id, node_list(py, nodes)?))).collect::<PyResult<Vec<_>>>()?;
+        let rows = found
+            .iter()
+            .map(|(id, nodes, omitted)| Ok((id, node_list(py, nodes)?, omitted)))
+            .collect::<PyResult<Vec<_>>>()?;
         PyList::new(py, rows)
     }
 
@@ -592,19 +598,25 @@ impl Index {
         payload: Payload,
         stream: Option<&str>,
         arrival_us: Option<i64>,
-    ) -> PyResult<Vec<(String, Bound<'py, PyAny>)>> {
+    ) -> PyResult<(ById<Bound<'py, PyAny>>, ById<String>)> {
         let found = work(py, || {
             let document = self.parsers.parse(&payload, arrival_us)?;
             Ok(self.subscriptions.view().transformations.groups(&document, stream, self.transform_limits()))
         })?;
-        let mut named = Vec::new();
-        for (ids, groups) in found {
-            // One object for all, however many subscribers there are.
-            let groups = groups.into_pyobject(py)?;
-            named.extend(ids.into_iter().map(|id| (id, groups.clone())));
+        let (mut named, mut failed) = (Vec::new(), Vec::new());
+        for (ids, outcome) in found {
+            match outcome {
+                Ok(groups) => {
+                    // One object for all, however many subscribers there are.
+                    let groups = groups.into_pyobject(py)?;
+                    named.extend(ids.into_iter().map(|id| (id, groups.clone())));
+                }
+                Err(error) => failed.extend(ids.into_iter().map(|id| (id, error.to_string()))),
+            }
         }
         named.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        Ok(named)
+        failed.sort_unstable();
+        Ok((named, failed))
     }
 
     #[pyo3(signature = (documents, form="groups", passes=1))]

@@ -334,9 +334,10 @@ impl JoinState {
         Ok(PyBytes::new(py, &bytes))
     }
 
-    /// Goes on where a saved state was.
-    fn restore(&self, py: Python<'_>, index: &Index, saved: PyBackedBytes) -> PyResult<()> {
-        work(py, || self.session.restore(index.subscriptions().joins(), &saved).map_err(malformed))
+    /// Goes on where a saved state was. Gives the ids of the saved joins that have changed, and of those that are missing.
+    fn restore(&self, py: Python<'_>, index: &Index, saved: PyBackedBytes) -> PyResult<(Vec<String>, Vec<String>)> {
+        let dropped = work(py, || self.session.restore(index.subscriptions().joins(), &saved).map_err(malformed))?;
+        Ok((dropped.changed, dropped.missing))
     }
 
     /// Counters and sizes.

@@ -261,12 +261,21 @@ pub enum RestoreError {
     Damaged(#[from] Malformed),
 }
 
+/// The ids of the saved subscriptions whose state is not restored, in the order in which they were saved.
+#[derive(Clone, Debug, Default)]
+pub struct Dropped {
+    /// Those that are registered with another query, stream or namespaces.
+    pub changed: Vec<String>,
+    /// Those that are not registered as joins.
+    pub missing: Vec<String>,
+}
+
 /// Puts what [`save`] wrote into an empty state. Subscriptions that were there when it was saved go on; others join
 /// documents that come from now on.
 ///
 /// # Errors
 /// For bytes that it did not write.
-pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> Result<(), RestoreError> {
+pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> Result<Dropped, RestoreError> {
     let mut reader = Reader::new(checked(bytes).map_err(RestoreError::Header)?);
     let version = reader.large()?;
     let clock = reader.option(Reader::signed)?;
@@ -279,8 +288,15 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let stream = reader.option(Reader::text)?;
         Ok((time, stream.map(Arc::from), Arc::from(reader.text()?)))
     })?;
-    let has_all_subscriptions =
-        known.iter().all(|(id, identity, _)| population.find(id).is_some_and(|found| found.identity() == *identity));
+    let mut dropped = Dropped::default();
+    for (id, identity, _) in &known {
+        match population.find(id) {
+            Some(found) if found.identity() == *identity => {}
+            Some(_) => dropped.changed.push((*id).to_owned()),
+            None => dropped.missing.push((*id).to_owned()),
+        }
+    }
+    let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
     let since: HashMap<&str, (&[u8], u64), FixedState> =
         known.into_iter().map(|(id, identity, since)| (id, (identity, since))).collect();
     let mut names = Names::new(population);
@@ -363,5 +379,5 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let (identity, since) = since.get(&*subscription.id)?;
         (*identity == subscription.identity().as_slice()).then_some(*since)
     });
-    Ok(())
+    Ok(dropped)
 }

@@ -3,7 +3,7 @@
 use super::joins::Joins;
 use super::population::Population;
 use super::publish::{Message, Outcome, Wanted, publish};
-use super::saved::{RestoreError, restore, save};
+use super::saved::{Dropped, RestoreError, restore, save};
 use super::state::{Settings, State};
 use super::time::Clocks;
 use super::witnesses::{Published, Witnesses, witnesses};
@@ -228,14 +228,14 @@ impl Session {
     ///
     /// # Errors
     /// For bytes that [`Self::save`] did not write; nothing has changed then.
-    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<(), RestoreError> {
+    pub fn restore(&self, joins: &Joins, saved: &[u8]) -> Result<Dropped, RestoreError> {
         let mut state = self.lock();
         let mut fresh = State::new(state.settings().clone());
         let mut change = joins.change();
-        restore(&mut fresh, change.next_mut(), saved)?;
+        let dropped = restore(&mut fresh, change.next_mut(), saved)?;
         change.publish();
         *state = fresh;
         self.note(&state);
-        Ok(())
+        Ok(dropped)
     }
 }

@@ -287,32 +287,52 @@ impl Snapshot {
         total
     }
 
-    /// The groups of each plan that has something of a document, with the ids of its subscriptions; what fails is left out.
-    pub fn groups(&self, document: &Document, stream: Option<&str>, limits: Limits) -> Vec<(Vec<String>, GroupResult)> {
+    /// The groups of each plan that has something of a document, or why it fails, with the ids of its subscriptions.
+    pub fn groups(
+        &self,
+        document: &Document,
+        stream: Option<&str>,
+        limits: Limits,
+    ) -> Vec<(Vec<String>, Result<GroupResult, TransformError>)> {
         let mut found = Vec::new();
         let planned = self.plans_for(document);
         let mut budgets = Budgets::new(limits, planned.segments.iter().map(|part| part.segment.plan_count()).sum());
         let mut workers = planned.workers();
         for (part, worker) in planned.segments.iter().zip(&mut workers.0) {
             let mut execution = Execution::new(&part.segment, worker, document, budgets.cost.left());
+            let ids = |plan| -> Vec<String> {
+                let readers = readers(&part.segment, &part.removed, plan, stream);
+                readers.map(|id| part.segment.subscriber(id).id.to_string()).collect()
+            };
             let mut waiting = execution.candidates();
             while !waiting.is_empty() {
+                let mut exceeded = Vec::new();
                 waiting.retain(|plan| {
                     let charged = execution.cost();
                     execution.allow(budgets.cost.allowance(), budgets.output.allowance(), budgets.cost.left() / 2);
                     let outcome = execution.groups(*plan);
                     budgets.cost.charge(execution.cost() - charged);
-                    if let Ok(Some((groups, bytes))) = outcome {
-                        budgets.output.charge(bytes as u64);
-                        let readers = readers(&part.segment, &part.removed, *plan, stream);
-                        let ids = readers.map(|id| part.segment.subscriber(id).id.to_string());
-                        found.push((ids.collect(), groups));
-                        return false;
+                    match outcome {
+                        Ok(None) => {}
+                        Ok(Some((groups, bytes))) => {
+                            budgets.output.charge(bytes as u64);
+                            found.push((ids(*plan), Ok(groups)));
+                        }
+                        Err(TransformError::CostLimit { .. }) => {
+                            exceeded.push((*plan, TransformError::CostLimit { limit: budgets.cost.limit() }));
+                            return true;
+                        }
+                        Err(TransformError::OutputLimit { .. }) => {
+                            exceeded.push((*plan, TransformError::OutputLimit { limit: budgets.output.limit() }));
+                            return true;
+                        }
+                        Err(error) => found.push((ids(*plan), Err(error))),
                     }
-                    matches!(outcome, Err(TransformError::CostLimit { .. } | TransformError::OutputLimit { .. }))
+                    false
                 });
                 let (cost, output) = (budgets.cost.next_round(), budgets.output.next_round());
                 if !cost && !output {
+                    found.extend(exceeded.into_iter().map(|(plan, error)| (ids(plan), Err(error))));
                     break;
                 }
             }

@@ -140,6 +140,7 @@ impl Index {
         }
     }
 
+    /// The id of each match, the first nodes that it selects, and how many more it selects.
     pub(super) fn selected_nodes(
         &self,
         snapshot: &Snapshot,
@@ -147,7 +148,7 @@ impl Index {
         source: &Source<'_>,
         matches: &Matches,
         node_limit: usize,
-    ) -> Result<Vec<(String, Vec<MatchedNode>)>, Failed> {
+    ) -> Result<Vec<(String, Vec<MatchedNode>, usize)>, Failed> {
         let symbols: Vec<DocumentSymbols> =
             snapshot.segments.iter().map(|part| DocumentSymbols::new(document, part.segment.symbols())).collect();
         let mut locator = Locator::new(document, source);
@@ -168,7 +169,7 @@ impl Index {
                 Value::Nodes(nodes) => nodes,
                 _ => Vec::new(),
             };
-            let mut described = Vec::new();
+            let (mut described, omitted) = (Vec::new(), nodes.len().saturating_sub(node_limit));
             for node in nodes.into_iter().take(node_limit) {
                 let node = MatchedNode::new(document, node, &mut locator);
                 if node.byte_count() > output.left() {
@@ -177,7 +178,7 @@ impl Index {
                 output.charge(node.byte_count());
                 described.push(node);
             }
-            found.push((id.to_owned(), described));
+            found.push((id.to_owned(), described, omitted));
         }
         Ok(found)
     }

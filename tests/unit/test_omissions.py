@@ -1,0 +1,62 @@
+"""What a `Broker` leaves out of an answer or a restored state is reported."""
+
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from sardonyx import Broker, BrokerSettings, Document, Limits
+from sardonyx.cli import main
+
+JOIN = "/a->a[@k->x] FOLLOWED BY{x = y, 1 h} /b->b[@k->y]"
+
+
+def test_groups_name_a_failing_transformation() -> None:
+    broker = Broker()
+    queries = {"bad": "xs:integer($i) > 0", "good": "$i = 'x'"}
+    broker.register_many((name, f"for $i in //i where {test} return $i", "xquery") for name, test in queries.items())
+    with pytest.warns(UserWarning, match="left out: 1, such as 'bad': .*FORG0001"):
+        assert list(broker.groups("<d><i>x</i></d>")) == ["good"]
+    assert list(broker.groups("<d><i>1</i></d>")) == ["bad"]
+
+
+def test_groups_name_a_transformation_beyond_the_limits() -> None:
+    broker = Broker(BrokerSettings(limits=Limits(output_bytes=2000)))
+    broker.register_many((name, f"for $n in //{name} return $n", "xquery") for name in ("large", "small"))
+    with pytest.warns(UserWarning, match="left out: 1, such as 'large'"):
+        assert list(broker.groups(f"<d><large>{'x' * 5000}</large><small/></d>")) == ["small"]
+
+
+def test_nodes_beyond_the_limit_are_counted() -> None:
+    broker, limited = Broker(), Broker(BrokerSettings(node_limit=2))
+    for each in (broker, limited):
+        each.register("all", "//i")
+    assert broker.match(f"<d>{'<i/>' * 1000}</d>", nodes=True)[0].omitted == 0
+    with pytest.warns(UserWarning, match="'all' selects more than the 1,000 nodes given"):
+        (result,) = broker.match(f"<d>{'<i/>' * 1003}</d>", nodes=True)
+    assert (len(result.nodes), result.omitted) == (1000, 3)
+    assert limited.match(f"<d>{'<i/>' * 7}</d>", nodes=True)[0].omitted == 5
+
+
+@pytest.mark.parametrize("count", [1000, 1001])
+def test_the_command_line_reports_omitted_nodes(tmp_path: Path, count: int) -> None:
+    (tmp_path / "s.txt").write_text("//i\n")
+    (tmp_path / "d.xml").write_text(f"<d>{'<i/>' * count}</d>")
+    done = CliRunner().invoke(main, ["match", "--nodes", "-s", str(tmp_path / "s.txt"), str(tmp_path / "d.xml")])
+    assert (done.exit_code, done.stderr.count("node_limit")) == (0, count - 1000)
+
+
+def test_restoring_names_the_joins_that_lose_their_state(tmp_path: Path) -> None:
+    before, after = Broker(), Broker()
+    before.register_many((name, JOIN, "xscl") for name in ("same", "changed", "missing"))
+    before.publish(Document("a", "<a k='1'/>"))
+    before.save_state(tmp_path / "state")
+    after.register_many(
+        [("same", JOIN, "xscl"), ("changed", JOIN.replace("1 h", "2 h"), "xscl"), ("new", JOIN, "xscl")]
+    )
+    with pytest.warns(UserWarning, match="saved joins") as caught:
+        after.restore_state(tmp_path / "state")
+    changed, missing = (str(each.message) for each in caught)
+    assert changed.endswith("start with an empty state: 1, such as 'changed'")
+    assert missing.endswith("before you restore it): 1, such as 'missing'")
+    assert [each.subscription_id for each in after.publish(Document("b", "<b k='1'/>"))] == ["same"]
