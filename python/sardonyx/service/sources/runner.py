@@ -150,9 +150,8 @@ class Runner:
         backoff = default if source is None else source.backoff or default
         asked = error.retry_after if isinstance(error, SourceError) else None
         wait = asked or timedelta(seconds=backoff.seconds(failures + 1))
-        await self._report(
-            self._present() | marks, reason or f"{type(error).__name__}: {error}", wait, is_partial=False
-        )
+        reason = reason or f"{type(error).__name__}: {getattr(error, 'orig', error)}"
+        await self._report(self._present() | marks, reason, wait, is_partial=False)
         return wait.total_seconds()
 
     def _present(self) -> dict[str, str]:

@@ -1,0 +1,7 @@
+streams:
+  orders:
+    sources:
+      - sqlite_queue: inbox.db
+channels:
+  outbox:
+    sqlite_queue: outbox.db
