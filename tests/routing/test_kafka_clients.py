@@ -19,14 +19,14 @@ import pytest
 from sardonyx import Broker
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, TopicPartition
+from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.connection import Connection
+from sardonyx.kafka.reader import Reader
 from sardonyx.routing import Router, Sites
 from sardonyx.routing.kafka import SiteSettings, links, status
 from sardonyx.routing.kafka.control import Control
 from sardonyx.routing.kafka.following import Follower
 from sardonyx.routing.kafka.outbox import route
-from sardonyx.service.connectors.kafka.cluster import Cluster
-from sardonyx.service.connectors.kafka.connection import Connection
-from sardonyx.service.connectors.kafka.reader import Reader
 from sardonyx.service.connectors.kafka.records import message_of
 from tests.service.conftest import make
 from tests.support.kafka_admin import Administrator, until

@@ -3,7 +3,7 @@
 import pytest
 
 from sardonyx.kafka.clients import TopicPartition
-from sardonyx.service.connectors.kafka.reader import Reader
+from sardonyx.kafka.reader import Reader
 
 NO_ID, NONE = "A" * 22, -1001
 

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from sardonyx.kafka import pool
 from sardonyx.kafka.records import Record
+from sardonyx.kafka.writer import Writer
 from sardonyx.service import ServiceSettings
 from sardonyx.service.clock import Clock
-from sardonyx.service.connectors.kafka import pool
-from sardonyx.service.connectors.kafka.writer import Writer
 from sardonyx.service.contracts.transports import Endpoint, OutgoingMessage
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Channels

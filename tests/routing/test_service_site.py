@@ -13,11 +13,10 @@ import pytest
 
 from sardonyx import Broker, Document, Subscription, routing
 from sardonyx.errors import SettingsError
-from sardonyx.kafka import clients
+from sardonyx.kafka import clients, connection, reader
 from sardonyx.routing.kafka.outbox import route
 from sardonyx.routing.kafka.registrations import unregister
 from sardonyx.routing.records import SERVICE
-from sardonyx.service.connectors.kafka import connection, reader
 from sardonyx.service.site import exporting, registering
 from sardonyx.store.outbox import Outbox
 from tests.routing.kafka_sites import Sites, until

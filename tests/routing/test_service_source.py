@@ -18,11 +18,10 @@ from fastapi.testclient import TestClient
 
 from sardonyx import Document, Subscription
 from sardonyx.errors import MissingExtraError, SettingsError
-from sardonyx.kafka import clients
+from sardonyx.kafka import clients, connection, reader
 from sardonyx.kafka.records import Received
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
-from sardonyx.service.connectors.kafka import connection, reader
 from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.publishing.identity import fingerprint
 from tests.routing.service_acls import service_acls

@@ -1,1 +1,1 @@
-"""Kafka clients with safe settings, for the service, sites and Spark. `clients` needs the extra `kafka`."""
+"""Kafka clients with safe settings, for the service, sites and Spark. Making a client needs the extra `kafka`."""

@@ -11,7 +11,7 @@ import ipaddress
 import os
 import socket
 import ssl
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network
 from typing import Any
@@ -33,7 +33,6 @@ __all__ = [
     "connector",
     "is_allowed",
     "reason",
-    "redact",
     "session",
 ]
 
@@ -183,14 +182,3 @@ def _how_to_allow(address: str) -> str:
     found = _meant(ipaddress.ip_address(address.partition("%")[0]))
     network = "127.0.0.0/8" if found.version == 4 and found.is_loopback else str(ipaddress.ip_network(found))
     return f'to allow it, add this line to the file of `sardonyx serve --config`: allowed_networks: ["{network}"]'
-
-
-def redact(text: str, secrets: Iterable[str]) -> str:
-    """A text without some secrets.
-
-    >>> redact("bad token s3cret", ["s3cret"])
-    'bad token ***'
-    """
-    for secret in sorted(filter(None, secrets), key=len, reverse=True):
-        text = text.replace(secret, "***")
-    return text

@@ -9,13 +9,13 @@ from datetime import UTC, datetime, timedelta
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaException, TopicPartition
+from sardonyx.kafka.connection import CHECK_SECONDS
 from sardonyx.kafka.records import Record
+from sardonyx.kafka.writer import RecordRefusedError, Writer
 from sardonyx.model import DeadLetter
 from sardonyx.routing.records import SERVICE
 from sardonyx.service.connectors.kafka.cluster import Site
-from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS
 from sardonyx.service.connectors.kafka.source import KafkaLink
-from sardonyx.service.connectors.kafka.writer import RecordRefusedError, Writer
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.receiving import mark
 from sardonyx.service.wiring import Stages

@@ -8,10 +8,10 @@ import time
 from collections.abc import AsyncGenerator, Sequence
 
 from sardonyx.kafka import clients
+from sardonyx.kafka.connection import CHECK_SECONDS
 from sardonyx.routing.kafka.registrations import register, unregister
 from sardonyx.routing.router import SERVICE_PREFIX
 from sardonyx.service.connectors.kafka.cluster import Site
-from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS
 from sardonyx.service.connectors.kafka.source import KafkaLink
 from sardonyx.service.contracts.sources import Batch
 from sardonyx.service.site.wanted import Wanted

@@ -25,7 +25,7 @@ from sardonyx.service.connectors.apprise.rendering import Rendering
 from sardonyx.service.connectors.apprise.services import traits_of
 from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.delivery.text import one_line
-from sardonyx.service.outgoing import redact
+from sardonyx.system.redaction import redact
 
 __all__ = ["Channel", "Shipment", "is_mail_address"]
 

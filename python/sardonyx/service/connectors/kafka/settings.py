@@ -7,6 +7,7 @@ from typing import Any, Self
 
 from pydantic import Field, model_validator
 
+from sardonyx.kafka.cluster import Cluster
 from sardonyx.service.contracts.sources import Source, SourceSettings
 
 __all__ = ["TopicSettings", "is_topic"]
@@ -57,7 +58,6 @@ class TopicSettings(SourceSettings, frozen=True):
 
     def source(self, context: Any) -> Source:
         """The source that reads the topic."""
-        from sardonyx.service.connectors.kafka.cluster import Cluster
         from sardonyx.service.connectors.kafka.source import TopicSource  # needs the extra `kafka`
 
         cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])

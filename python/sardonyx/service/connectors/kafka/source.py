@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
 
+from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.connection import Connection
+from sardonyx.kafka.reader import Reader
 from sardonyx.kafka.records import Received
-from sardonyx.service.connectors.kafka.cluster import Cluster
-from sardonyx.service.connectors.kafka.connection import Connection
-from sardonyx.service.connectors.kafka.reader import Reader
 from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context

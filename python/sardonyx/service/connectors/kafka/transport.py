@@ -8,13 +8,13 @@ from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.connectors.kafka.cluster import Cluster
+from sardonyx.kafka.cluster import Cluster
 from sardonyx.service.connectors.kafka.settings import is_topic
 from sardonyx.service.contracts.transports import ChannelSettings, Outcome, OutgoingMessage, Transport, TransportContext
 from sardonyx.settings import UNQUOTED
 
 if TYPE_CHECKING:
-    from sardonyx.service.connectors.kafka.pool import WriterPool
+    from sardonyx.kafka.pool import WriterPool
 
 __all__ = ["KafkaChannelSettings", "KafkaTransport"]
 
@@ -59,9 +59,9 @@ class KafkaTransport(Transport):
     async def send(self, message: OutgoingMessage) -> Outcome:
         """Write the records of a message in one transaction; they are accepted once Kafka has committed it."""
         # These need the extra `kafka`, which reading the settings does not.
+        from sardonyx.kafka.pool import WriterPool
         from sardonyx.kafka.records import Record
-        from sardonyx.service.connectors.kafka.pool import WriterPool
-        from sardonyx.service.connectors.kafka.writer import RecordRefusedError
+        from sardonyx.kafka.writer import RecordRefusedError
 
         endpoint = message.endpoint
         topic = self._topic.replace(_TENANT, endpoint.tenant or "")

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from sardonyx.errors import SettingsError
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException, TopicPartition
+from sardonyx.kafka.connection import CHECK_SECONDS, Connection, Topic
 from sardonyx.kafka.records import Received
-from sardonyx.service.connectors.kafka.connection import CHECK_SECONDS, Connection, Topic
 
 __all__ = ["Reader"]
 

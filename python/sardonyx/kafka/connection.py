@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import KafkaError, KafkaException
-from sardonyx.service.connectors.kafka.cluster import Cluster
+from sardonyx.kafka.cluster import Cluster
 
 __all__ = ["CALL_SECONDS", "CHECK_SECONDS", "Connection", "Topic"]
 

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
+from sardonyx.kafka.cluster import Cluster
+from sardonyx.kafka.connection import CALL_SECONDS, Connection
 from sardonyx.kafka.records import Record
-from sardonyx.service.connectors.kafka.cluster import Cluster
-from sardonyx.service.connectors.kafka.connection import CALL_SECONDS, Connection
-from sardonyx.service.connectors.kafka.writer import Writer
+from sardonyx.kafka.writer import Writer
 
 __all__ = ["WriterPool"]
 

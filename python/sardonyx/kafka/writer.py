@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 
 from sardonyx.kafka import clients
 from sardonyx.kafka.clients import LOG, KafkaError, KafkaException
+from sardonyx.kafka.connection import Connection
 from sardonyx.kafka.records import Record
-from sardonyx.service.connectors.kafka.connection import Connection
 
 __all__ = ["RecordRefusedError", "Writer"]
 
