@@ -18,7 +18,6 @@ from sardonyx import Document
 from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings, outgoing, resolver
 from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
-from sardonyx.service.settings import SourceSettings
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 from tests.support.feeds import item, rss, run, serving, stored
@@ -26,7 +25,7 @@ from tests.support.feeds import item, rss, run, serving, stored
 
 async def fetch(feed, **options):
     async with aclosing(FeedPool(ServiceSettings())) as pool:
-        return await Fetcher(pool, SourceSettings(feed=feed, **options)).get(feed, {})
+        return await Fetcher(pool, feed, **options).get(feed, {})
 
 
 @asynccontextmanager
@@ -85,7 +84,7 @@ def test_cookies_are_not_shared():
             async with outgoing.client(own_network(url)) as client:
                 for _ in range(2):
                     (await client.post(url)).release()
-            one, another = (Fetcher(pool, SourceSettings(feed=url)) for _ in range(2))
+            one, another = (Fetcher(pool, url) for _ in range(2))
             for fetcher in (one, another, one):
                 await fetcher.get(url, {})
         assert [each.get("Cookie") for each in site.headers] == [None] * 4 + ["a=1"]

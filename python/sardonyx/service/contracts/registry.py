@@ -16,7 +16,7 @@ __all__ = ["Group", "load", "names"]
 Group = Literal["sardonyx.sources", "sardonyx.transports"]
 
 _SOURCES = {
-    "feed": "sardonyx.service.connectors.feed.settings:FeedSettings",
+    "feed": "sardonyx.service.connectors.feed.source:FeedSettings",
     "folder": "sardonyx.service.connectors.folder:FolderSettings",
     "kafka": "sardonyx.service.connectors.kafka.settings:TopicSettings",
 }

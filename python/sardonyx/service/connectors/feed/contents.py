@@ -15,7 +15,6 @@ from sardonyx.inputs.feeds.html_text import advertised_feed, is_html
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.fetching import FetchError, Response
-from sardonyx.service.connectors.feed.settings import FeedSettings
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.publishing.identity import fingerprint, shortened
 from sardonyx.service.sources.context import Context
@@ -43,10 +42,10 @@ class Contents:
 class ContentsReader:
     """Reads the responses of one source. Its methods block."""
 
-    def __init__(self, source: FeedSettings, context: Context) -> None:
+    def __init__(self, context: Context, *, repair: bool, ignore_counters: bool) -> None:
         self._intake = context.shared.intake
         self._stream = context.stream
-        self._source = source
+        self._repair, self._ignore_counters = repair, ignore_counters
         profile = self._intake.profile(self._stream)
         self.linked_format = profile.name if profile is not None and profile.feed is None else None
         """The profile of the documents that entries carry or link to; None if entries are the documents."""
@@ -114,11 +113,8 @@ class ContentsReader:
 
     def _add_feed(self, contents: Contents, payload: bytes, url: str, content_type: str | None) -> bool:
         """Whether the payload is a feed."""
-        source = self._source
         try:
-            feed = read_feed(
-                payload, url=url, content_type=content_type, repair=source.repair, limits=self._feed_limits
-            )
+            feed = read_feed(payload, url=url, content_type=content_type, repair=self._repair, limits=self._feed_limits)
         except DocumentError:
             if self.linked_format is None:
                 raise
@@ -126,7 +122,7 @@ class ContentsReader:
         if feed is None:
             return False
         profile = Profile.load(feed.format)
-        for entry in feed.entries(ignore_counters=source.ignore_counters):
+        for entry in feed.entries(ignore_counters=self._ignore_counters):
             contents.entries.setdefault(entry.fingerprint, (entry, profile))
         contents.repairs.update(feed.repairs)
         return True

@@ -18,7 +18,6 @@ import aiohttp
 
 from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
-from sardonyx.service.connectors.feed.settings import FeedSettings
 from sardonyx.service.resolver import Resolver
 from sardonyx.service.settings import ServiceSettings
 
@@ -88,14 +87,15 @@ class FeedPool:
         self._hosts: WeakValueDictionary[Origin, asyncio.Semaphore] = WeakValueDictionary()
         self._connectors: dict[tuple[outgoing.Networks, Path | None], aiohttp.TCPConnector] = {}
 
-    def start_delay(self, source: FeedSettings) -> float:
+    def start_delay(self, url: str, seconds: float) -> float:
         """Seconds until the next feed's first poll: few feeds start at once, many are spread over their interval.
 
-        >>> feeds = [FeedSettings(feed=f"https://{host}.example/") for host in "aaba"]
-        >>> list(map(FeedPool(ServiceSettings(streams={"news": {"sources": feeds}})).start_delay, feeds))
+        >>> urls = [f"https://{host}.example/" for host in "aaba"]
+        >>> pool = FeedPool(ServiceSettings(streams={"news": {"sources": [{"feed": url} for url in urls]}}))
+        >>> [pool.start_delay(url, 60) for url in urls]
         [0.0, 0.1, 0.04, 0.2]
         """
-        host, started, seconds = origin(source.name), self._started, source.poll_seconds
+        host, started = origin(url), self._started
         overall = started[_ALL] * min(_START_GAP_SECONDS, seconds / max(self._feeds_by_host[_ALL], 1))
         at_host = started[host] * min(_HOST_START_GAP_SECONDS, seconds / max(self._feeds_by_host[host], 1))
         started.update((_ALL, host))
@@ -127,12 +127,19 @@ class FeedPool:
 class Fetcher:
     """Fetches one source's feed and the links in it."""
 
-    def __init__(self, pool: FeedPool, source: FeedSettings) -> None:
+    def __init__(
+        self,
+        pool: FeedPool,
+        feed: str,
+        headers: Mapping[str, str] | None = None,
+        proxy: str | None = None,
+        ca_file: Path | None = None,
+    ) -> None:
         self._pool = pool
-        self._source = source
-        self._origin = origin(source.feed)
-        self._networks = (*pool.settings.allowed_networks, *own_network(source.feed))
-        self._private_headers = _basic_auth(source.feed) | {name.title(): each for name, each in source.headers.items()}
+        self._proxy, self._ca_file = proxy, ca_file
+        self._origin = origin(feed)
+        self._networks = (*pool.settings.allowed_networks, *own_network(feed))
+        self._private_headers = _basic_auth(feed) | {name.title(): each for name, each in (headers or {}).items()}
         # Some servers set a cookie and redirect to themselves.
         self._cookies = aiohttp.CookieJar()
 
@@ -151,20 +158,20 @@ class Fetcher:
         except TimeoutError:
             raise FetchError(f"{name} did not respond in time") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            route = "" if self._source.proxy is None else f" through {split_credentials(self._source.proxy)[0]}"
+            route = "" if self._proxy is None else f" through {split_credentials(self._proxy)[0]}"
             raise FetchError(f"{name}{route}: {outgoing.reason(error)}") from None
         raise FetchError(f"{name} redirects more than {_MAX_REDIRECTS} times")
 
     async def _request(self, target: str, headers: Mapping[str, str]) -> Response | str | None:
         """A redirect gives its `Location`."""
-        url, host, proxy = split_credentials(target)[0], origin(target), self._source.proxy
+        url, host, proxy = split_credentials(target)[0], origin(target), self._proxy
         if host is None:
             raise FetchError(f"{url!r} is not an http or https URL")
         if proxy is not None:
             await outgoing.check_proxied(url, self._networks, self._pool.resolver)
         headers = {**headers, **(self._private_headers if host == self._origin else {}), **_basic_auth(target)}
         # With a proxy, the only peer is the one that the settings name.
-        connector = self._pool.connector(self._networks if proxy is None else _ANYWHERE, self._source.ca_file)
+        connector = self._pool.connector(self._networks if proxy is None else _ANYWHERE, self._ca_file)
         async with (
             self._pool.slot(host),
             outgoing.session(connector, connector_owner=False, cookie_jar=self._cookies) as session,

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Sequence
+import re
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from datetime import datetime, timedelta
-from typing import NamedTuple
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+from pydantic import Field, model_validator
 
 from sardonyx import _core
 from sardonyx.errors import DocumentError
@@ -18,15 +22,14 @@ from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
 from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
 from sardonyx.service.connectors.feed.losses import Losses
-from sardonyx.service.connectors.feed.settings import FeedSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
-from sardonyx.service.contracts.sources import Batch, Source, SourceError
+from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.publishing.identity import shortened
 from sardonyx.service.sources.context import Context
 
-__all__ = ["FeedSource"]
+__all__ = ["FeedSettings", "FeedSource"]
 
 _logger = logging.getLogger("sardonyx")
 _LONGEST_WAIT_SECONDS = 3600
@@ -43,6 +46,47 @@ _PUBLISHED = "published"
 _Entries = Sequence[tuple[Entry, Profile]]
 _Target = list[Document] | str | Exception
 """An entry's inline documents, its link, or why it has neither."""
+
+
+class FeedSettings(SourceSettings, frozen=True):
+    """A URL that is polled."""
+
+    feed: str = Field(repr=False, description="The URL of a feed, a document or an archive.")
+    every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 60 seconds.")
+    repair: bool = Field(default=True, description="Whether a feed that is not well-formed is repaired.")
+    ignore_counters: bool = Field(
+        default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
+    )
+    headers: Mapping[str, str] = Field(
+        default_factory=dict, repr=False, description="Request headers, sent only to the origin of `feed`."
+    )
+    proxy: str | None = Field(
+        default=None, repr=False, description="The URL of an HTTP proxy for a feed and its links."
+    )
+    ca_file: Path | None = Field(default=None, description="PEM certificates to trust, besides those of the system.")
+
+    @model_validator(mode="after")
+    def _check(self) -> Self:
+        if self.proxy is not None and not re.fullmatch(r"https?://[^/?#\s]+/?", self.proxy):
+            raise self._refusal("proxy must be like http://host:3128, a password percent-encoded")
+        for name, value in self.headers.items():
+            if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII) or not value.isprintable():
+                raise self._refusal(f"the header {name!r} has a character that HTTP forbids")
+        return self
+
+    @property
+    def name(self) -> str:
+        """The URL without credentials."""
+        return public_url(self.feed)
+
+    @property
+    def poll_seconds(self) -> float:
+        """The polling interval."""
+        return self.every_seconds or 60.0
+
+    def source(self, context: Any) -> Source:
+        """The source that polls the URL."""
+        return FeedSource(self, context)
 
 
 class _Retry(NamedTuple):
@@ -66,15 +110,15 @@ class FeedSource(Source):
         pool, seconds = context.shared.pool(FeedPool), settings.poll_seconds
         # Twice as long after each failure, and never all feeds of a server at once.
         self.backoff = Backoff(2 * seconds, max(_LONGEST_WAIT_SECONDS, seconds), jitter=(0.8, 1.2))
-        self.delay_seconds = pool.start_delay(settings)
+        self.delay_seconds = pool.start_delay(settings.feed, seconds)
         self._context, self._memory, self._stream = context, context.memory, context.stream
         self._intake, self._clock, self._work = context.shared.intake, context.shared.clock, context.shared.work
         self._name = settings.name
         self._url = settings.feed
         self._has_checked_version = False
         self._every = timedelta(seconds=seconds)
-        self._fetcher = Fetcher(pool, settings)
-        self._contents = ContentsReader(settings, context)
+        self._fetcher = Fetcher(pool, settings.feed, settings.headers, settings.proxy, settings.ca_file)
+        self._contents = ContentsReader(context, repair=settings.repair, ignore_counters=settings.ignore_counters)
         self._losses = Losses(self._memory.source_id, self._stream, self._clock)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}
