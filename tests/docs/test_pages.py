@@ -16,7 +16,7 @@ ELSEWHERE = {
     "store-api.md": "the same",
     "relational-api.md": "the same",
     "routing-api.md": "the same",
-    "relational.md": "tests/sql/test_page.py",
+    "relational-listening.md": "tests/sql/test_page.py",
     "routing-publishing.md": "tests/routing/test_kafka_sites.py",
     "routing-in-process.md": "tests/routing/test_page.py",
     "routing-projection.md": "the same",

@@ -1,4 +1,4 @@
-"""The example of docs/guides/relational.md works as it is printed there."""
+"""The examples of docs/guides/relational.md, and of the pages that continue it, work as they are printed there."""
 
 from __future__ import annotations
 
@@ -15,10 +15,12 @@ from sardonyx.cli import main
 from sardonyx.store import Store
 from tests.support.databases import sql
 
+PAGES = ("", "-inserting", "-listening", "-joining", "-subscriptions", "-delays", "-sharing")
+
 
 def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Every block runs in a database in use, in the order of the page, and gives what the page shows."""
-    page = (repository / "docs" / "guides" / "relational.md").read_text()
+    """Every block runs in a database in use, in the order of the pages, and gives what they show."""
+    page = "".join((repository / "docs" / "guides" / f"relational{name}.md").read_text() for name in PAGES)
     blocks = re.findall(r"```(\w+)\n(.*?)```|^    sardonyx (relational [^\n]*)$", page, re.DOTALL | re.MULTILINE)
     printed = ""
     files = iter(("rules.csv", "summaries.csv"))
@@ -43,7 +45,7 @@ def test_examples(repository: Path, database: str, tmp_path: Path, capsys: pytes
             exec(text.replace("postgresql://localhost/shop", database), {})
             assert capsys.readouterr().out == "o1 big-orders\no1 swiss-orders\no2 books\n"
         ran += 1
-    assert ran == 13
+    assert ran == 18
 
     # The view that compares documents with another table.
     sql(
