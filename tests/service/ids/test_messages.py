@@ -38,7 +38,7 @@ def test_messages_are_named_and_a_redelivery_changes_nothing(service: Service) -
         Message(ORDER, "queue-9", "a\0b"),
         Message(ORDER, "queue-10", stream="notices"),
     ]
-    assert [asyncio.run(service.intake.publish(messages, "s")) for _ in range(2)] == [(8, 0, 3), (0, 8, 3)]
+    assert [asyncio.run(service.intake.publish(messages, "s")) for _ in range(2)] == [0, 8]
     assert outcomes(service)["s"].split() == [
         "6a69684cb190dcb0957a8a7a83e6569d", "queue-2@", "given", "b", "c", "a", "a#aebe9ea9b6b1a0bd",
         "queue-8!encoding", "queue-9!invalid_field", "queue-10!invalid_field",

@@ -48,7 +48,7 @@ class Policy(NamedTuple):
     lengthens_given_ids: bool = True
     """Whether a publisher's id that equals the stated id is lengthened, as that is, if another sender has used it."""
     has_final_ids: bool = False
-    """Whether one id is one document. Otherwise other content under a stored id gets a hash of the content added."""
+    """Whether a source's other content under a stored id is a duplicate, instead of getting a hash added to its id."""
     finds_retries: bool = False
     """Whether a payload that is stored whole under its name is a duplicate, even if it would now get another id."""
     skips_stored_contents: bool = False
@@ -61,7 +61,7 @@ FILES = Policy(unwraps="all", uses_stated_time=True, skips_stored_contents=True)
 """For files, polled URLs, and the documents that feed entries carry or link to."""
 ENTRIES = Policy(has_final_ids=True)
 """For feed entries: an entry is the same although the feed around it has changed."""
-UPLOADS = Policy(shortens_ids=False, lengthens_given_ids=False, has_final_ids=True, finds_retries=True)
+UPLOADS = Policy(shortens_ids=False, lengthens_given_ids=False, finds_retries=True)
 """For HTTP requests. Their publisher reads the response, so an overlong or reused id is refused."""
-REPLAYS = Policy(unwraps="none", shortens_ids=False, has_final_ids=True)
+REPLAYS = Policy(unwraps="none", shortens_ids=False)
 """For the payloads of dead letters."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 from sardonyx.errors import DocumentError, InvalidFieldError
 from sardonyx.inputs.encoding import as_bytes
@@ -28,22 +27,11 @@ from sardonyx.store.lookup import Lookup
 from sardonyx.store.reading.history import payload_of
 from sardonyx.store.reading.queries import Queries
 
-__all__ = ["Intake", "Receipt", "whole"]
+__all__ = ["Intake", "whole"]
 
 _AT_A_TIME = 100
 
 _Refused = tuple[Document, DeadLetter]
-
-
-class Receipt(NamedTuple):
-    """What became of a source's messages."""
-
-    new: int
-    """Documents that went to publishing, where a malformed one becomes a dead letter."""
-    duplicates: int
-    """Documents that the store had already."""
-    refused: int
-    """Messages that became dead letters without being read."""
 
 
 class Intake:
@@ -128,28 +116,26 @@ class Intake:
         policy: Policy = MESSAGES,
         *,
         before: Callable[[Sequence[Document]], None] | None = None,
-    ) -> Receipt:
-        """Publish what a source brings, except what the store has. On return, all documents and letters are committed.
+    ) -> int:
+        """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
 
         A `Document` is the result of an earlier `read`. `before` may block, and gets the new documents just before they
         are stored. Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the
         service may publish to `stream`. After an error, the same messages can be published again.
         """
-        if not messages:
-            return Receipt(0, 0, 0)
         self._publishing.tenants.require_open(stream)
         documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy)
-        count = 0
+        duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
             if new := await asyncio.to_thread(new_documents, some, policy, self.profile, Lookup(self._store)):
                 if before is not None:
                     await asyncio.to_thread(before, new)
                 await self._publishing.accept(new)
-                count += len(new)
+                duplicates -= len(new)
         if refused:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
-        return Receipt(count, len(documents) - count, len(refused))
+        return duplicates
 
     def _read_all(
         self, messages: Sequence[Message | Document], stream: str | None, policy: Policy

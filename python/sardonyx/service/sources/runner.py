@@ -121,14 +121,14 @@ class Runner:
         while batch.messages:
             try:
                 async with self._workers:
-                    receipt = await self._shared.intake.publish(
+                    duplicates = await self._shared.intake.publish(
                         batch.messages, self.stream or None, batch.policy, before=batch.before_commit
                     )
             except BusyError:
                 attempts += 1
                 await asyncio.sleep(_BUSY.seconds(attempts))
             else:
-                duplicates = 0 if attempts else receipt.duplicates  # an earlier attempt may have stored some
+                duplicates = 0 if attempts else duplicates  # an earlier attempt may have stored some
                 break
         if source.duplicates_advice is not None:
             self.health.note_duplicates(duplicates, source.duplicates_advice)
