@@ -30,10 +30,19 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
     assert [source.seconds for stream in streams.values() for source in stream.sources] == [60, 300, 1]
 
 
+@pytest.mark.parametrize(
+    ("name", "streams"),
+    [("sources-feeds", ["news"]), ("sources-folders", ["invoices", "papers"]), ("profiles-envelopes", ["invoices"])],
+)
+def test_the_settings_of_each_task_can_be_read(name: str, streams: list[str], repository: Path) -> None:
+    texts = re.findall(r"```yaml\n(.*?)```", (repository / "docs" / "guides" / f"{name}.md").read_text(), re.DOTALL)
+    assert [stream for text in texts for stream in ServiceSettings(**yaml.safe_load(text)).streams] == streams
+
+
 def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path) -> None:
-    page = repository / "docs" / "guides" / "sources.md"
+    page = repository / "docs" / "guides" / "profiles-writing.md"
     (tmp_path / "samples").mkdir()
-    (tmp_path / "profile.yaml").write_text(block(page, "yaml", "# Add a format"))
+    (tmp_path / "profile.yaml").write_text(block(page, "yaml"))
     (tmp_path / "samples" / "pallet.xml").write_text(block(page, "xml"))
     profile = Profile.load(tmp_path)
     facts = profile.facts(profile.sample("pallet.xml"))
@@ -44,7 +53,7 @@ def test_the_profile_that_the_page_makes_works(repository: Path, tmp_path: Path)
 
 
 def test_every_profile_is_in_the_table(repository: Path) -> None:
-    text = (repository / "docs" / "guides" / "sources.md").read_text()
+    text = (repository / "docs" / "guides" / "profiles.md").read_text()
     assert all(f"`{name}`" in text for name in Profile.names())
 
 
