@@ -15,6 +15,7 @@ from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Part
 from sardonyx.model import MatchedNode, Namespaces
 from sardonyx.service.console.source_text import Mark
+from sardonyx.settings import BrokerSettings
 
 __all__ = ["Condition", "conditions_of", "marks", "with_condition"]
 
@@ -105,7 +106,7 @@ def _nodes(
     queries: dict[str, str], text: str, namespaces: Namespaces | None, language: str = "xpath"
 ) -> dict[str, tuple[MatchedNode, ...]]:
     """The nodes that each query selects; what is no query selects nothing."""
-    broker = Broker()
+    broker = Broker(BrokerSettings.from_environment(node_limit=1000))  # an explicit limit cuts without a warning
     broker.register_many((name, query, language, namespaces) for name, query in queries.items())
     try:
         return {result.subscription_id: result.nodes for result in broker.match(text, nodes=True)}
