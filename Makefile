@@ -1,12 +1,17 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test quick soak newest lint types rust-test bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel test python-test spark-test durations quick soak newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
+SHELL := bash
 
 VENV := .venv
 BIN := $(VENV)/bin
 # The first of these that is new enough.
 IS_NEW_ENOUGH := -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null
-PYTHON ?= $(shell for each in python3 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
+FOUND = $(shell for each in python3 python3.14 python3.13 python3.12 python3.11; do $$each $(IS_NEW_ENOUGH) && echo $$each && exit; done; echo python3)
+# A build without optimisations, such as pyenv's default, takes half as long again. The system's build of the same
+# version replaces it, if there is one that can create environments.
+UNOPTIMISED := -c 'import sysconfig as s; "--enable-optimizations" in s.get_config_var("CONFIG_ARGS") or print("python" + s.get_python_version())' 2>/dev/null
+PYTHON ?= $(shell found=$(FOUND); system=/usr/bin/$$($$found $(UNOPTIMISED)); $$system -c 'import ensurepip' 2>/dev/null && echo $$system || echo $$found)
 # Every install takes the locked versions, also the one that maturin starts.
 LOCKED := PIP_CONSTRAINT=constraints.txt PIP_QUIET=1
 PIP_INSTALL := $(LOCKED) $(BIN)/python -m pip install
@@ -15,12 +20,26 @@ ifndef OVERLAP
 .NOTPARALLEL:
 endif
 # Without the job server of make, whose two jobs would be all that cargo may use.
-CARGO := MAKEFLAGS= cargo
+# Checks yield to the release build, which the Python tests wait for.
+CARGO := MAKEFLAGS= $(if $(OVERLAP),nice) cargo
+
+# Times of the stages and of the tests in the last `make test`.
+REPORTS := target/reports
+# Put before a command, this notes how long it takes. The CPU times leave out servers and JVMs that outlive their parent.
+timed = @mkdir -p $(REPORTS); timed() { local TIMEFORMAT="$(1): %0R s (CPU: %0U s user, %0S s system)"; \
+	echo "$$*"; { time env "$$@" 2>&3; } 3>&2 2>>$(REPORTS)/stages; }; timed
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
-PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
-# Without the optimising compiler, two cores have room for two Spark sessions.
-SHORT_JVMS := JDK_JAVA_OPTIONS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC'
+# The threads of NumPy's OpenBLAS would spin in each of them.
+TESTING := PYTHONDONTWRITEBYTECODE= OPENBLAS_NUM_THREADS=1
+PYTEST := $(TESTING) $(BIN)/python -m pytest
+# tests/support/scheduling.py forms the groups and orders them.
+GROUPED := --dist loadgroup --no-loadscope-reorder
+RECORDED = --durations 15 --junit-xml $(REPORTS)/$@.xml --override-ini junit_family=xunit1
+# The JVMs of tests end before the optimising compiler pays off, and would spend most of their time loading classes.
+SHORT_JVM := -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:MetaspaceSize=256m -Xlog:cds*=off
+SPARK_CLASSES := $(VENV)/spark-classes.jsa
+SPARK_WORKERS ?= $(shell echo $$(( $$(nproc) < 4 ? 1 : 2 )))
 
 RUST_SOURCES := $(shell find rust -name '*.rs' -not -path '*/target/*') $(wildcard rust/*/Cargo.toml) Cargo.toml Cargo.lock
 
@@ -47,13 +66,13 @@ $(VENV)/.profile-$(PROFILE): | $(VENV)/bin/python
 # It is an editable install: Python files need no reinstall. Pip adds the extras, as maturin cannot follow one extra that names another.
 $(VENV)/.installed: $(VENV)/.created $(VENV)/.profile-$(PROFILE) pyproject.toml $(RUST_SOURCES)
 	@echo 'Building the matching core, and installing Spark: 3 to 6 minutes the first time.'
-	$(LOCKED) MAKEFLAGS= VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
-	$(PIP_INSTALL) 'sardonyx[spark,service]'
+	$(call timed,release build) $(LOCKED) MAKEFLAGS= VIRTUAL_ENV=$(VENV) $(BIN)/maturin develop --locked --profile $(PROFILE)
+	$(call timed,installing Spark) $(PIP_INSTALL) 'sardonyx[spark,service]'
 	@touch $@
 
 # What tests and lints need besides. Sardonyx itself is there, so nothing is built again.
 $(VENV)/.developing: $(VENV)/.installed
-	$(PIP_INSTALL) 'sardonyx[dev]'
+	$(call timed,installing tools) $(PIP_INSTALL) 'sardonyx[dev]'
 	@touch $@
 
 $(VENV)/.measuring: $(VENV)/.developing
@@ -97,15 +116,35 @@ wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on
 	dist/try/bin/sardonyx --version
 	rm -rf dist/try
 
-# Most of the release build uses one core, so the Rust tests are built meanwhile.
-test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (35 minutes the first time on two cores)
-	$(MAKE) --jobs=2 --no-print-directory OVERLAP=1 install rust-test lint types
-	$(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto --dist loadfile
-	$(PYTEST) -m 'not soak and alone'
-	$(SHORT_JVMS) $(PYTEST) -m 'not soak and spark and not alone' --numprocesses 2 --dist loadfile
+$(SPARK_CLASSES): $(VENV)/.created | $(VENV)/.developing
+	rm -f $@
+	$(call timed,archiving classes) $(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
+
+# Much of the release build uses one core, and many tests wait, so the stages overlap.
+test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (half an hour the first time on two cores)
+	@rm -rf $(REPORTS)
+	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types $(SPARK_CLASSES)
+	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test
+	@cat $(REPORTS)/stages
+	$(ALONE)
+
+ALONE = $(PYTEST) -m 'not soak and alone' $$(grep -rl --include 'test_*.py' mark.alone tests)
+
+python-test: install ## the Python tests without Spark
+	$(call timed,$@) $(PYTEST) -m 'not soak and not spark and not alone' --numprocesses auto $(GROUPED) $(RECORDED)
+	$(if $(OVERLAP),,$(ALONE))
+
+# Beside other tests, its output is held back until it ends.
+spark-test: install $(SPARK_CLASSES) ## the Python tests with Spark
+	$(call timed,$@) JDK_JAVA_OPTIONS='$(SHORT_JVM) -XX:SharedArchiveFile="$(abspath $(SPARK_CLASSES))"' \
+		$(PYTEST) -m 'not soak and spark and not alone' --numprocesses $(SPARK_WORKERS) $(GROUPED) $(RECORDED) \
+		$(if $(OVERLAP),>$(REPORTS)/$@.log 2>&1; status=$$?; echo; cat $(REPORTS)/$@.log; exit $$status)
+
+durations: ## record the times of the last `make test` in tests/durations.json, by which long files start first
+	$(BIN)/python -m tests.support.scheduling $(REPORTS)/python-test.xml $(REPORTS)/spark-test.xml
 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
-	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto --dist loadfile
+	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto $(GROUPED)
 
 soak: install wheel ## the long runs: drivers that are killed, millions of documents against the oracle, hostile documents (hours)
 	$(PYTEST) -m soak
@@ -118,23 +157,25 @@ newest: ## `make test` with the newest versions that pyproject.toml allows, and 
 	.venv-newest/bin/python -m pip install --quiet --upgrade 'pyspark[connect]<5'
 	$(MAKE) test VENV=.venv-newest LOCKED=PIP_QUIET=1
 
-lint: install ## formatting and lints of Python and Rust, and the import layers
+lint: install rust-lint ## formatting and lints of Python and Rust, and the import layers
 	$(BIN)/ruff check
 	$(BIN)/ruff format --check
 	$(BIN)/lint-imports --no-cache
+
+rust-lint: ## formatting and lints of Rust alone
 	cargo fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
+	$(call timed,$@) $(CARGO) clippy --workspace --all-targets --locked -- -D warnings -D missing-docs
 
 types: install ## strict types of the package, and the stub of the core against the built core
-	$(BIN)/mypy
-	MYPYPATH=python $(BIN)/python -m mypy.stubtest sardonyx._core --mypy-config-file pyproject.toml \
+	$(call timed,mypy) $(BIN)/mypy
+	$(call timed,stubtest) MYPYPATH=python $(BIN)/python -m mypy.stubtest sardonyx._core --mypy-config-file pyproject.toml \
 		--allowlist tests/unit/stubtest-allowlist.txt
 
 # Tests that read ../shared are marked as ignored, so that a run without it reports them.
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
 
 rust-test: ## the tests of the Rust core and of the XPush machine (the bindings are tested from Python)
-	$(CARGO) test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+	$(call timed,$@) $(CARGO) test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes

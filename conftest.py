@@ -1,5 +1,6 @@
-"""Keeps every test on loopback. It is at the root so that it covers the package's doctests too."""
+"""Keeps every test on loopback, and sets up the run. It is at the root so that it covers the package's doctests too."""
 
+import gc
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,12 +11,15 @@ from tests.support import loopback
 
 _STARTUP = Path(loopback.__file__).with_name("startup")
 collect_ignore = [str(_STARTUP)]
+pytest_plugins = ["tests.support.scheduling"]
+
+gc.set_threshold(20_000)  # with Python's default, a sixth of the time goes into garbage collection
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int:
-    """One more than there are cores, since many tests wait for a server."""
-    return len(os.sched_getaffinity(0)) + 1
+def pytest_collection_finish() -> None:
+    """Exempt the modules and the collected tests, which stay to the end, from garbage collection."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="session", autouse=True)

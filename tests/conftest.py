@@ -1,8 +1,9 @@
-"""What all tests share: the profiles of Hypothesis and the place of the repository.
+"""What all tests share: the profiles of Hypothesis, the place of the repository, and PostgreSQL.
 
 Profiles: `quick` (in `make quick`), `ci` (the default, in `make test`) and `long` (by hand, for a night).
 """
 
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,24 @@ settings.load_profile("ci")
 def repository() -> Path:
     """The root of the repository."""
     return Path(__file__).resolve().parents[1]
+
+
+@pytest.fixture(scope="session")
+def server() -> Iterator[str]:
+    """The URL of a PostgreSQL server. Its many short-lived databases need no vacuum, and no recovery from a crash."""
+    from tests.support.servers import postgresql  # imports PySpark
+
+    with postgresql.running(autovacuum="off", full_page_writes="off") as url:
+        yield url
+
+
+@pytest.fixture
+def database(server: str) -> Iterator[str]:
+    """The URL of a PostgreSQL database that an application uses."""
+    from tests.support.databases import postgresql_in_use  # imports DuckDB
+
+    with postgresql_in_use(server) as url:
+        yield url
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -18,6 +18,7 @@ concurrency:
 
 jobs:
   # The runner has no ../shared, so tests of recorded answers are skipped; see CONTRIBUTING.md.
+  # The parts of `make test` run side by side with locked dependencies, and once a week as a whole with the newest ones.
   test:
     runs-on: ubuntu-24.04 # brings Rust, Chrome and chromedriver
     timeout-minutes: 60
@@ -25,6 +26,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.13"]
+        targets: ${{ fromJSON(github.event_name == 'schedule' && '["newest"]' || '["rust-test lint types", "python-test", "spark-test"]') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -39,8 +41,16 @@ jobs:
           distribution: temurin
           java-version: "17"
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq pgbouncer
-      # Locked dependencies, and once a week the newest ones.
-      - run: make ${{ github.event_name == 'schedule' && 'newest' || 'test' }}
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.python }}-${{ matrix.targets }}
+      - name: Keep the downloaded servers
+        uses: actions/cache@v4
+        with:
+          path: ~/.cache/sardonyx-tests
+          key: servers-${{ matrix.targets }}-${{ hashFiles('tests/support/servers/*.py', 'constraints.txt') }}
+          restore-keys: servers-${{ matrix.targets }}-
+      - run: make PYTHON=python ${{ matrix.targets }}
 
   # One abi3 wheel for each platform covers Python 3.11 and later.
   wheel:

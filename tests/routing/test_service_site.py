@@ -21,7 +21,7 @@ from sardonyx.service.site import exporting, registering
 from sardonyx.store.outbox import Outbox
 from tests.routing.kafka_sites import Sites, until
 from tests.routing.service_sites import registered, site_file
-from tests.service.conftest import client_of, database, server  # noqa: F401  fixtures
+from tests.service.conftest import client_of
 from tests.service.conftest import make as make_service
 from tests.support.servers.kafka import Line
 

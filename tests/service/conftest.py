@@ -18,8 +18,7 @@ from fastapi.testclient import TestClient
 from sardonyx.service import Service, ServiceSettings, create_app
 from sardonyx.service.operations.server import Server
 from tests.service.clock import SimulatedClock
-from tests.support.databases import postgresql_in_use, sqlite_in_use
-from tests.support.servers import postgresql
+from tests.support.databases import sqlite_in_use
 
 LOOPBACK = ("127.0.0.0/8",)
 
@@ -104,20 +103,6 @@ def client(service: Service) -> Iterator[TestClient]:
     """A client with a key that allows everything."""
     with nothing_waits_for_the_database(service), client_of(service) as made:
         yield made
-
-
-@pytest.fixture(scope="session")
-def server() -> Iterator[str]:
-    """A PostgreSQL server; its URL."""
-    with postgresql.running() as url:
-        yield url
-
-
-@pytest.fixture
-def database(server: str) -> Iterator[str]:
-    """The URL of a PostgreSQL database that an application uses."""
-    with postgresql_in_use(server) as url:
-        yield url
 
 
 async def soon(is_true: Callable[[], object], seconds: float = 60) -> None:

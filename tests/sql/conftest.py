@@ -14,8 +14,7 @@ import pytest
 from sardonyx import Document
 from sardonyx.relational import Matcher, install, update
 from sardonyx.store import Store
-from tests.support.databases import postgresql_in_use, sqlite_in_use
-from tests.support.servers import postgresql
+from tests.support.databases import sqlite_in_use
 
 ALONE = "postgresql alone"
 SPARK = pytest.param("spark", marks=(pytest.mark.spark, pytest.mark.timeout(900)))
@@ -32,13 +31,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="session")
-def server() -> Iterator[str]:
-    """A PostgreSQL server; its URL."""
-    with postgresql.running() as url:
-        yield url
-
-
-@pytest.fixture(scope="session")
 def session() -> Iterator[Any]:
     """A Spark session."""
     from sardonyx.spark.session import local_session
@@ -46,13 +38,6 @@ def session() -> Iterator[Any]:
     made = local_session(cores=2)
     yield made
     made.stop()
-
-
-@pytest.fixture
-def database(server: str) -> Iterator[str]:
-    """The URL of a PostgreSQL database that an application uses."""
-    with postgresql_in_use(server) as url:
-        yield url
 
 
 @pytest.fixture

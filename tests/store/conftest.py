@@ -15,7 +15,6 @@ import sqlalchemy as sa
 from sardonyx import Document
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.store import SavedIndex, Store, match_waiting, tables
-from tests.sql.conftest import database, server  # noqa: F401
 
 SOON = timedelta(microseconds=1)
 DAY = timedelta(days=1)

@@ -67,8 +67,10 @@ class Administrator:
     def grant(self, acls: Iterable[AclBinding]) -> None:
         wanted = set(acls)
         _results(self.client.create_acls(list(wanted)))
-        every = AclBindingFilter("ANY", None, "ANY", None, None, "ANY", "ANY")
-        until(lambda: wanted <= set(self.client.describe_acls(every).result()), "the ACLs")
+        for principal in {acl.principal for acl in wanted}:
+            own = AclBindingFilter("ANY", None, "ANY", principal, None, "ANY", "ANY")
+            theirs = {acl for acl in wanted if acl.principal == principal}
+            until(lambda own=own, theirs=theirs: theirs <= set(self.client.describe_acls(own).result()), "the ACLs")
 
     def topics(self) -> set[str]:
         return set(self.client.list_topics(timeout=60).topics)

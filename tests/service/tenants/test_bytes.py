@@ -10,6 +10,7 @@ import sqlalchemy as sa
 
 from sardonyx.service.tenants.sizes import subscription_bytes
 from sardonyx.store import tables
+from tests.service.clock import SimulatedClock
 from tests.service.tenants.conftest import on_both
 
 COPY = {"query": "<r>{/*}</r>", "language": "xquery"}
@@ -166,7 +167,7 @@ def test_what_is_stored_keeps_working_beyond_the_new_quotas(site):
 
 
 def test_a_tenants_copies_are_stored_once_and_the_others_stay_in_their_rows(site):
-    operator = site.start(**SHOP)
+    operator = site.start(SimulatedClock(), **SHOP)  # usage drains as time passes
     acme, other, document = site.tenant("acme"), site.tenant("other"), large(0, 100_000)
     for user, count in ((acme, 50), (other, 3), (operator, 20)):
         user.load(copies(count))
