@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import threading
 from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import Any
@@ -193,3 +194,28 @@ def test_duplicates_of_a_pushed_source_are_logged(tmp_path, caplog):
 
     asyncio.run(test())
     assert "queue: duplicates dropped: 1." in caplog.text
+
+
+def test_a_backlog_of_one_connector_delays_no_other(tmp_path):
+    may_end = threading.Event()
+
+    class Slow(Source):
+        def __init__(self, context):
+            self.context = context
+
+        async def batches(self):
+            await self.context.work(may_end.wait)
+            yield Batch()
+
+    async def test():
+        (tmp_path / "in").mkdir()
+        slow = [Given(label=f"slow {number}", make=Slow, interval=1) for number in range(8)]
+        service = make(tmp_path, streams={"s": {"sources": [*slow, {"folder": tmp_path / "in"}]}})
+        async with listening(service):
+            try:
+                (tmp_path / "in" / "a.xml").write_text("<a/>")
+                await soon(lambda: ids(service) == ["a.xml"])
+            finally:
+                may_end.set()
+
+    asyncio.run(test())

@@ -21,6 +21,7 @@ def without_idle_keys(given: Any, fields: Collection[str]) -> Any:
         return given
 
     def is_idle(key: str, value: Any) -> bool:
+        value = None if (key, value) == ("topic", "") else value
         return (key in _DEFAULTS and value == _DEFAULTS[key]) or ("folder" in fields and key in _IGNORED_BY_FOLDERS)
 
     return {key: value for key, value in given.items() if key in fields or not is_idle(key, value)}

@@ -27,6 +27,6 @@ def runners(stages: Stages, site: Site) -> list[Runner]:
         "documents": lambda _: Exporter(stages, site, f"{group}-cursor"),
     }
     return [
-        Runner(stages.supervisor.shared, f"site {site.settings.site}: {topic}", "", make, None, "Kafka")
+        Runner(stages.supervisor.shared, f"site {site.settings.site}: {topic}", "", make, "Kafka")
         for topic, make in parts.items()
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from typing import Any, ParamSpec, TypeVar
 
@@ -14,8 +15,6 @@ from sardonyx.service.sources.memory import Memory
 from sardonyx.store.store import Store
 
 __all__ = ["Context", "Shared"]
-
-_WORKERS = 4
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -29,14 +28,7 @@ class Shared:
     store: Store
     clock: Clock
     intake: Intake
-    workers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(_WORKERS))
-    """Held while a polled source parses or stores, so that thousands of feeds leave threads to the rest."""
     _pools: dict[object, Any] = field(default_factory=dict)
-
-    async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        """Call a blocking function as one of the workers."""
-        async with self.workers:
-            return await asyncio.to_thread(blocking, *args, **kwargs)
 
     def pool(self, make: Callable[[ServiceSettings], _T]) -> _T:
         """The one object of a class that the sources of a connector share. It needs a method `aclose`."""
@@ -57,6 +49,13 @@ class Context:
 
     shared: Shared
     memory: Memory
+    workers: AbstractAsyncContextManager[None]
+    """Held while the source parses or stores."""
+
+    async def work(self, blocking: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Call a blocking function as one of the workers."""
+        async with self.workers:
+            return await asyncio.to_thread(blocking, *args, **kwargs)
 
     @property
     def stream(self) -> str:

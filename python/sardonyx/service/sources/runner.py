@@ -42,15 +42,16 @@ class Runner:
         name: str,
         stream: str,
         make: Callable[[Context], Source],
-        poll_seconds: float | None,
         peer: str,
+        poll_seconds: float | None = None,
+        workers: asyncio.Semaphore | None = None,
     ) -> None:
-        """`name` and `stream` are its key in the store. `poll_seconds` and `peer` are those of `SourceSettings`."""
+        """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`."""
         self.name, self.stream, self.peer = name, stream, peer
         self.health = Health(name, stream, shared.clock, is_pushed=poll_seconds is None)
         self.memory: Memory | None = None
         self._shared, self._make, self._poll_seconds = shared, make, poll_seconds
-        self._workers = nullcontext() if poll_seconds is None else shared.workers
+        self._workers = workers or nullcontext()
         self._source: Source | None = None
         self._report_at = 0.0
 
@@ -78,8 +79,10 @@ class Runner:
         """Load what the store remembers, and make the source. Returns the seconds until it is read, or tried again."""
         shared = self._shared
         try:
-            memory = self.memory = await shared.work(Memory, shared.store, shared.clock, self.name, self.stream)
-            self._source = self._make(Context(shared, memory))
+            async with self._workers:
+                memory = await asyncio.to_thread(Memory, shared.store, shared.clock, self.name, self.stream)
+            self.memory = memory
+            self._source = self._make(Context(shared, memory, self._workers))
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
             return await self._fail(error, {})
         if self._poll_seconds is None or not memory.failures or memory.due_at is None:

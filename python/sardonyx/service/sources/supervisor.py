@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -23,6 +23,8 @@ from sardonyx.store.store import Store
 __all__ = ["Supervisor"]
 
 _logger = logging.getLogger("sardonyx")
+_WORKERS = 4
+"""For the polled sources of each connector, so that thousands of feeds delay neither folders nor requests."""
 
 
 class Supervisor:
@@ -33,20 +35,20 @@ class Supervisor:
         self.runners: list[Runner] = []
         """Those of the settings. Others, such as the link to a site, are added before `run`."""
         self._is_running = False
+        self._workers: dict[type, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
         for stream, each in settings.streams.items():
             counts: Counter[str] = Counter()
             for source in each.sources:
                 # One URL may serve different feeds to different accounts.
                 counts[name := source.name] += 1
-                self.add(
-                    name if source.shares_state or counts[name] == 1 else f"{name} ({counts[name]})", stream, source
-                )
+                is_first = source.shares_state or counts[name] == 1
+                self.add(name if is_first else f"{name} ({counts[name]})", stream, source)
 
     def add(self, name: str, stream: str, source: SourceSettings) -> Runner:
         """Make the runner of a source, whose state the store keeps under `name`."""
-        self.runners.append(
-            runner := Runner(self.shared, name, stream, source.source, source.poll_seconds, source.peer)
-        )
+        workers = None if source.poll_seconds is None else self._workers[type(source)]
+        runner = Runner(self.shared, name, stream, source.source, source.peer, source.poll_seconds, workers)
+        self.runners.append(runner)
         return runner
 
     async def run(self) -> None:

@@ -112,7 +112,7 @@ class FeedSource(Source):
         self.backoff = Backoff(2 * seconds, max(_LONGEST_WAIT_SECONDS, seconds), jitter=(0.8, 1.2))
         self.delay_seconds = pool.start_delay(settings.feed, seconds)
         self._context, self._memory, self._stream = context, context.memory, context.stream
-        self._intake, self._clock, self._work = context.shared.intake, context.shared.clock, context.shared.work
+        self._intake, self._clock, self._work = context.shared.intake, context.shared.clock, context.work
         self._name = settings.name
         self._url = settings.feed
         self._has_checked_version = False
