@@ -33,6 +33,7 @@ from sardonyx.service.contracts.transports import (
 from sardonyx.service.settings import WebhookSettings
 from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import prefix_in
+from sardonyx.system.redaction import redact
 
 __all__ = ["AllWebhooks", "WebhookTransport", "new_secret"]
 
@@ -113,7 +114,7 @@ class WebhookTransport(Transport):
         state["is_slow"] = status is None or seconds > _SLOW_SECONDS
         # A receiver may quote what it refuses, also without a scheme such as Bearer.
         hidden = [each for value in state["headers"].values() for each in (value, *value.split()[-1:]) if each[3:]]
-        return Outcome(_verdict(message, status), outgoing.redact(text, hidden), wait, status, "HTTP", seconds=seconds)
+        return Outcome(_verdict(message, status), redact(text, hidden), wait, status, "HTTP", seconds=seconds)
 
     async def _post(
         self, message: OutgoingMessage, own_headers: dict[str, str]
