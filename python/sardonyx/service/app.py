@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 from fastapi import FastAPI
+from starlette.types import ASGIApp
 
 from sardonyx import __version__
 from sardonyx.service import api, console
+from sardonyx.service.access.bodies import MemoryBudget
 from sardonyx.service.access.gate import Gate
 from sardonyx.service.access.head import Head
 from sardonyx.service.access.inactive import Inactive
@@ -55,14 +58,22 @@ def create_app(service: Service) -> FastAPI:
     app.router.routes += api.routes(service)
     app.router.routes += console.routes(service)
     add_handlers(app)
-    app.add_middleware(Shortcut, service=service)
-    app.add_middleware(Gate, service=service, routes=app.router.routes, refusal_page=console.refusal_page(service))
-    app.add_middleware(Head)
-    if service.settings.public_url is not None:
-        app.add_middleware(PublicUrl, url=service.settings.public_url)
-        app.servers = [{"url": service.settings.public_url}]
-    if service.settings.is_postgresql:
-        app.add_middleware(Inactive, root_path=service.settings.root_path, is_active=lambda: not service.is_displaced)
+    settings, page = service.settings, console.refusal_page(service)
+    budget = MemoryBudget(settings.limits.buffered_bytes)
+    middlewares: list[Callable[[ASGIApp], ASGIApp]] = [
+        partial(Shortcut, service=service),
+        partial(Gate, service=service, budget=budget, routes=app.router.routes, refusal_page=page),
+        Head,
+    ]
+    if settings.public_url is not None:
+        middlewares.append(partial(PublicUrl, url=settings.public_url))
+        app.servers = [{"url": settings.public_url}]
+    if settings.is_postgresql:
+        middlewares.append(partial(Inactive, root_path=settings.root_path, is_active=lambda: not service.is_displaced))
+    app.state.shortcut = app  # the same checks in front of `Shortcut`, without the framework around them
+    for middleware in middlewares:
+        app.add_middleware(middleware)
+        app.state.shortcut = app.state.shortcut if middleware is Head else middleware(app.state.shortcut)
     app.add_middleware(Reconnecting)
     _complete_description(app)
     return app

@@ -87,7 +87,7 @@ class Body:
         self._limit = limit
         self._memory = memory
         self.received = self._decoded = 0
-        self._is_received = self._is_complete = False
+        self._is_received = self._is_complete = self._is_late = False
         self._deadline = time.monotonic() + _WHOLE_SECONDS
         self._inflater = _Inflater() if content_encoding and _is_compressed(content_encoding) else None
 
@@ -114,11 +114,22 @@ class Body:
         return {"type": "http.request", "body": chunk, "more_body": not self._is_complete}
 
     async def _next_message(self) -> Message:
+        """Wait for the next message. A plain timer costs much less than `asyncio.timeout`."""
+        task, seconds = asyncio.current_task(), min(self._deadline - time.monotonic(), _SILENT_SECONDS)
+        assert task is not None
+        timer = task.get_loop().call_later(seconds, self._time_out, task)
         try:
-            async with asyncio.timeout(min(self._deadline - time.monotonic(), _SILENT_SECONDS)):
-                return await self._receive()
-        except TimeoutError:
+            return await self._receive()
+        except asyncio.CancelledError:
+            if not self._is_late or task.uncancel() > 0:
+                raise
             raise Problem(408, "too_slow", "timed out reading the request body", {"Connection": "close"}) from None
+        finally:
+            timer.cancel()
+
+    def _time_out(self, task: asyncio.Task[object]) -> None:
+        self._is_late = True
+        task.cancel()
 
 
 def _is_compressed(content_encoding: str) -> bool:

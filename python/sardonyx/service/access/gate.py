@@ -51,6 +51,7 @@ class Gate:
         self,
         app: ASGIApp,
         service: Service,
+        budget: MemoryBudget,
         routes: Sequence[BaseRoute] = (),
         refusal_page: Callable[[Request, Problem], Response] | None = None,
     ) -> None:
@@ -59,8 +60,7 @@ class Gate:
         self._refusal_page = refusal_page
         self._routes = routes
         self._service = service
-        limits, document_bytes = service.settings.limits, service.settings.broker.limits.document_bytes
-        self._budget = MemoryBudget(limits.buffered_bytes)
+        self._budget, document_bytes = budget, service.settings.broker.limits.document_bytes
         self._document = BodyLimit(document_bytes, "broker.limits.document_bytes", 1)
         # Escaping makes a document longer as a JSON line.
         self._batch = self._document._replace(size=2 * document_bytes)
@@ -73,27 +73,34 @@ class Gate:
         # Decoded once: each look-up in `Headers` is a scan.
         headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in reversed(scope["headers"])}
         memory = Reservation(self._budget)
-        scope.setdefault("state", {}).update(memory=memory, content_type=headers.get("content-type"))
-        routed = scope
+        state = scope.setdefault("state", {})
+        state["memory"], state["content_type"] = memory, headers.get("content-type")
+        routed, turn = scope, None
         if (root := scope.get("root_path")) and scope["path"].startswith(f"{root}/"):
             routed = {**scope, "path": scope["path"].removeprefix(root)}  # as the routes of a mounted app see it
-        async with AsyncExitStack() as turn:
-            try:
-                self._check_key(routed, headers, partial(self._rule, scope))
-                check_url(routed)
-                if (throttle := scope["state"].get("account", self._service).throttle) is not None:
-                    await turn.enter_async_context(throttle.turn())
-                    scope["state"]["turn"] = turn
-                receive = await self._limited(routed, headers, receive, memory)
-            except (HTTPException, ClientDisconnect, QuotaError) as error:
-                await self._refusal(routed, headers, problem_of(error))(scope, receive, send)
+        try:
+            self._check_key(routed, headers, scope)
+            check_url(routed)
+            account = state.get("account", self._service)
+            if (throttle := account.throttle) is not None:
+                turn = AsyncExitStack()
+                await turn.enter_async_context(throttle.turn())
+                state["turn"] = turn
+            limit = state["body_limit"] = self._limit(scope["method"], routed["path"], account)
+            if (body := _body(scope, headers, receive, limit, memory)) is not None:
+                has_fields = limit.weight == _PARSED_WEIGHT and scope["method"] != "GET"
+                receive = await checked_body(routed, body.receive) if has_fields else body.receive
+        except (HTTPException, ClientDisconnect, QuotaError) as error:
+            await self._refusal(routed, headers, problem_of(error))(scope, receive, send)
+        else:
+            if throttle is None and scope["method"] != "GET":
+                await self._app(scope, receive, send)
             else:
-                if throttle is None and scope["method"] != "GET":
-                    await self._app(scope, receive, send)
-                else:
-                    await Sender(send, partial(self._is_in_the_way, scope["state"])).run(self._app, scope, receive)
-            finally:
-                memory.release()
+                await Sender(send, partial(self._is_in_the_way, state)).run(self._app, scope, receive)
+        finally:
+            memory.release()
+            if turn is not None:
+                await turn.aclose()
 
     def _is_in_the_way(self, state: Mapping[str, Any]) -> bool:
         """Whether other requests of the same account wait for a turn that this one has, or for its buffer."""
@@ -106,25 +113,10 @@ class Gate:
             return self._refusal_page(Request(scope), problem)
         return problem.response()
 
-    async def _limited(self, scope: Scope, headers: dict[str, str], receive: Receive, memory: Reservation) -> Receive:
-        """The body as routes get it. Those that unpack it find `body_limit` and `memory` in `request.state`."""
-        limit = self._limit(scope["method"], scope["path"], scope["state"].get("account", self._service))
-        scope["state"]["body_limit"] = limit
-        length = headers.get("content-length", "0")
-        if length.isdecimal():
-            limit.check(int(length))
-        # A route that needs no key reads no body: anonymous clients cannot fill the budget.
-        if "key" not in scope["state"] or (length == "0" and "transfer-encoding" not in headers):
-            return receive
-        coding = ",".join(Headers(scope=scope).getlist("content-encoding")) if "content-encoding" in headers else ""
-        body = scope["state"]["body"] = Body(receive, coding, limit, memory)
-        has_fields = limit.weight == _PARSED_WEIGHT and scope["method"] != "GET"
-        return await checked_body(scope, body.receive) if has_fields else body.receive
-
-    def _check_key(self, scope: Scope, headers: dict[str, str], rule: Callable[[], str]) -> None:
+    def _check_key(self, scope: Scope, headers: dict[str, str], unrouted: Scope) -> None:
         method, path = scope["method"], scope["path"]
         wanted = needed(method, path)
-        if wanted is None or (not path.startswith("/v1/") and rule() == ANYBODY):
+        if wanted is None or (not path.startswith("/v1/") and self._rule(unrouted) == ANYBODY):
             return
         scheme, _, token = headers.get("authorization", "").strip().rpartition(" ")
         # Another scheme, such as Basic, is meant for a proxy.
@@ -145,7 +137,7 @@ class Gate:
         scope["state"]["signed_in"] = key  # for the page of a refusal
         if account.throttle is not None:
             account.throttle.admit()
-            wanted = rule()
+            wanted = self._rule(unrouted)
             if wanted == OPERATOR:
                 raise Problem(403, "scope", f"a tenant's API key cannot be used for {method} {path}")
         # The response to a form is a page, which shows stored data.
@@ -177,6 +169,21 @@ class Gate:
         if path == "/v1/subscriptions":  # goes to a file
             return BodyLimit(limits.import_bytes, "limits.import_bytes" if is_operator else "", 0)
         return BodyLimit(limits.body_bytes, "limits.body_bytes" if is_operator else "", _PARSED_WEIGHT)
+
+
+def _body(
+    scope: Scope, headers: dict[str, str], receive: Receive, limit: BodyLimit, memory: Reservation
+) -> Body | None:
+    """The body as routes get it, if any. Those that unpack it find `body_limit` and `memory` in `request.state`."""
+    length = headers.get("content-length", "0")
+    if length.isdecimal():
+        limit.check(int(length))
+    # A route that needs no key reads no body: anonymous clients cannot fill the budget.
+    if "key" not in scope["state"] or (length == "0" and "transfer-encoding" not in headers):
+        return None
+    coding = ",".join(Headers(scope=scope).getlist("content-encoding")) if "content-encoding" in headers else ""
+    body = scope["state"]["body"] = Body(receive, coding, limit, memory)
+    return body
 
 
 def _is_feed(scope: Scope, subscription_id: str) -> bool:

@@ -56,7 +56,8 @@ async def publish_upload(account: Account, upload: Upload) -> Response:
     """Publish the documents of a request in one transaction. Raises `Problem`."""
     account.require_publishing(upload.stream)
     if (plain := await upload.start()) is not None:
-        return Response(to_json(fields_of(await account.publish(plain))), media_type="application/json")
+        (only,) = await account.publish_many([plain])
+        return Response(to_json(fields_of(only)), media_type="application/json")
     async with upload.read():
         documents = [document for item in upload.items for document in item]
         # Archives and envelopes have no order of their own: an alert goes before its cancellation.

@@ -18,9 +18,14 @@ from sardonyx.service.problems import problem_of
 if TYPE_CHECKING:
     from sardonyx.service.service import Service
 
-__all__ = ["Shortcut"]
+__all__ = ["Shortcut", "target_of"]
 
 _PUBLISH = re.compile(r"/v1/streams/([ -.0-~]{1,200})/documents/([ -~]{1,1000})")
+
+
+def target_of(scope: Scope) -> re.Match[str] | None:
+    """The stream and the document id of a request that `Shortcut` answers; None for any other."""
+    return _PUBLISH.fullmatch(scope["path"]) if scope.get("method") == "PUT" and not scope["query_string"] else None
 
 
 class Shortcut:
@@ -32,10 +37,7 @@ class Shortcut:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer a request, or pass it on."""
-        found = None
-        if scope["type"] == "http" and scope["method"] == "PUT" and not scope["query_string"]:
-            found = _PUBLISH.fullmatch(scope["path"])
-        if found is None:
+        if (found := target_of(scope)) is None:
             await self._app(scope, receive, send)
             return
         try:

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import errno
+import os
 import resource
 import socket
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from types import FrameType
 
+from fastapi import FastAPI
+from starlette.types import ASGIApp, Receive, Scope, Send
+
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Profile
+from sardonyx.service.api import shortcut
 from sardonyx.service.app import create_app
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
@@ -45,12 +50,16 @@ class Server(Listener):
         """`on_start` gets the address."""
         proxies = service.settings.trusted_proxies
         allowed = None if proxies is None else [str(network) for network in proxies]
-        super().__init__(create_app(service), forwarded_allow_ips=allowed)
+        self._app = create_app(service)
+        super().__init__(self._app, forwarded_allow_ips=allowed)
         self._service = service
         self._on_start, self._on_displaced = on_start, on_displaced
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
         """Begin to listen."""
+        # FastAPI reports every request to OpenTelemetry if that is set up, and under a sub-path the paths are others.
+        if not self._service.settings.root_path and not any(name.startswith("OTEL_") for name in os.environ):
+            self.config.loaded_app = partial(_dispatch, self._app, self.config.loaded_app)
         await super().startup(sockets)
         self._service.stages.channels.listen_on(self.servers[0].sockets[0].getsockname()[1])
         self._on_start(address_of(self.servers[0].sockets[0]))
@@ -73,6 +82,15 @@ class Server(Listener):
         await super().shutdown(sockets)
         # It did what the signal asked for: this is no interruption.
         self._captured_signals.clear()
+
+
+def _dispatch(app: FastAPI, whole: ASGIApp, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+    """Lead the requests that `Shortcut` answers past the middlewares of uvicorn and FastAPI, which they do not need."""
+    if shortcut.target_of(scope) is None:
+        return whole(scope, receive, send)
+    scope["app"] = app
+    answered: Awaitable[None] = app.state.shortcut(scope, receive, send)
+    return answered
 
 
 def _allow_files() -> None:

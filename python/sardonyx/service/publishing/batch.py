@@ -35,8 +35,6 @@ class Batch:
         recipients: Recipients,
     ) -> list[Published]:
         """Publish them, each after those that it refers to; the results are in the original order."""
-        if not any(isinstance(each, Incoming) for each in self._documents):
-            return [each for run in runs(self._documents) for each in transaction.publish(run, match)]
         lookup, order = references.lookup, causal_order(self._documents)
         documents = disambiguate([self._documents[position] for position in order], self._profile_of, lookup)
         published: list[Published] = []

@@ -20,6 +20,7 @@ from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.publishing.batch import Batch
 from sardonyx.service.publishing.delayed import DelayedMatching
+from sardonyx.service.publishing.identity import Incoming
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
@@ -31,7 +32,7 @@ from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
-from sardonyx.store.documents import arrived
+from sardonyx.store.documents import arrived, runs
 from sardonyx.store.lookup import Lookup
 from sardonyx.store.matching import Matches, Select
 from sardonyx.store.operator_joins import OperatorJoins
@@ -91,9 +92,9 @@ class Publisher:
         self._writing_for: asyncio.AbstractEventLoop | None = None
         """The event loop that hands the thread one group after the other, until nothing waits."""
 
-    async def publish(
+    def publish(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
-    ) -> list[Published]:
+    ) -> asyncio.Future[list[Published]]:
         """Publish documents; the answer comes when all of them are on the disk.
 
         `also` names, by the id of a document, subscriptions that are notified whatever they ask for. Raises `BusyError`
@@ -110,7 +111,7 @@ class Publisher:
         if not self._is_writing():
             self._writing_for = loop
             loop.call_soon(self._write_next, loop)  # requests that came together share the first group
-        return await answer
+        return answer
 
     def _is_writing(self) -> bool:
         return self._writing_for is not None and not self._writing_for.is_closed()
@@ -185,7 +186,11 @@ class Publisher:
         for request in group:
             documents += request.documents
             also |= request.also or {}
-        batch = Batch(arrived(documents), population.profile, index.broker.settings.limits)
+        documents, batch = arrived(documents), None
+        for document in documents:
+            if isinstance(document, Incoming) or population.profile(document.stream) is not None:
+                batch = Batch(documents, population.profile, index.broker.settings.limits)
+                break
         quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
         version, broker = index.version, index.broker
         if version != self._caught_up and is_overtaken(self._store):
@@ -195,19 +200,26 @@ class Publisher:
         self._tenant_joins.repair()
         try:
             with self._store.writing(publishes=True) as connection:
-                references = References(population.streams, Lookup(connection))
-                recipients = Recipients(references, population.areas, self._parts)
-                select = recipients.select if quota is None else tenants.confined(recipients.select)
+                select: Select | None = None
+                if batch is not None:  # only a profile tells the references and the areas of a document
+                    references = References(population.streams, Lookup(connection))
+                    recipients = Recipients(references, population.areas, self._parts)
+                    select = recipients.select
+                if quota is not None:
+                    select = tenants.confined(select or _select_all)
                 policy = PublishPolicy(
                     quarantines=True,
                     answers_duplicates=True,
-                    select=partial(_select_also, select, also) if also else select,
+                    select=partial(_select_also, select or _select_all, also) if also else select,
                     result_copies_bytes=self._copies_bytes,
                     document_bytes=broker.settings.limits.document_bytes,
                     allowance=quota,
                 )
                 transaction = Transaction(connection, policy, version, broker.generation)
-                published = batch.publish(transaction, self._match, references, recipients)
+                if batch is None:
+                    published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
+                else:
+                    published = batch.publish(transaction, self._match, references, recipients)
                 self._suspender.write(connection)
         except BaseException:
             if quota is not None:
@@ -270,6 +282,10 @@ class Publisher:
     def _withhold(self, due: dict[str, str]) -> None:
         self._suspender.withhold(due)
         self._with_lookups.withhold(due)
+
+
+def _select_all(_document: Document, matched: Sequence[str]) -> Sequence[str]:
+    return matched
 
 
 def _select_also(

@@ -30,7 +30,7 @@ class Remarks:
     def note(self, published: Iterable[Published]) -> None:
         """Count and log new unrecognised documents, and documents with undecided subscriptions."""
         for each in published:
-            if undecided := [letter for letter in each.undecided if letter.subscription_id is not None]:
+            if each.undecided and (undecided := [letter for letter in each.undecided if letter.subscription_id]):
                 first = undecided[0]
                 remark = (
                     f"undecided subscriptions: {len(undecided):,}, such as {first.subscription_id!r}: {first.message}"

@@ -7,7 +7,7 @@ import errno
 import shutil
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -32,6 +32,8 @@ __all__ = ["Publishing"]
 
 _ROOM_BYTES = 100 * 1024 * 1024
 """With less room on the disk nothing is published."""
+_FILLING_BYTES = 10**10
+"""No disk fills by more than this in a second."""
 _RESULT_COPIES_BYTES = 64 * 1024 * 1024
 _TICK = timedelta(microseconds=1)
 
@@ -92,11 +94,11 @@ class Publishing:
             self._has_new_rule = start_id_rule(self.store, records=True)
         return await self._enqueue(documents)
 
-    async def _enqueue(
+    def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
-    ) -> list[Published]:
+    ) -> Awaitable[list[Published]]:
         has_joins = self.joins.is_used or self.tenant_joins.is_used
-        return await self._publisher.publish(self._dated(documents) if has_joins else documents, also)
+        return self._publisher.publish(self._dated(documents) if has_joins else documents, also)
 
     def match_envelope(self, documents: Sequence[Document]) -> Matches:
         """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
@@ -137,9 +139,10 @@ class Publishing:
             raise OSError(errno.ENOSPC, f"the disk of {self.settings.data} is nearly full")
 
     def free_bytes(self) -> int:
-        """Free space on the disk of the data folder, at most 20 ms old: every publish request asks."""
+        """Free space on the disk of the data folder. Every publish request asks, so it is measured only at times."""
         if (now := time.monotonic()) >= self._free_until:
-            self._free, self._free_until = shutil.disk_usage(self.settings.data).free, now + 0.02
+            self._free = shutil.disk_usage(self.settings.data).free
+            self._free_until = now + min(max(self._free / _FILLING_BYTES, 0.02), 1)
         return self._free
 
     def refresh(self, prefixes: Iterable[str] = ()) -> None:

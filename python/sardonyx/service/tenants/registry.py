@@ -99,6 +99,8 @@ class Tenants:
 
     def owner_of(self, stored_id: str | None) -> Owner:
         """Whom a stored subscription, endpoint or stream belongs to."""
+        if not stored_id or stored_id[0] != "@":
+            return self.operator
         return self.get(tenant_of(stored_id)) or self.operator
 
     def require_open(self, stream: str | None) -> None:
