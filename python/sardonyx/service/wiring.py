@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
+from operator import attrgetter
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
@@ -30,6 +31,8 @@ from sardonyx.store.reading.queries import Queries
 from sardonyx.store.records import Published
 
 __all__ = ["Stages"]
+
+_RECIPIENTS = attrgetter("subscriptions")
 
 
 class Stages:
@@ -85,7 +88,9 @@ class Stages:
         return self.claim is not None and self.claim.is_lost
 
     def _committed(self, published: Sequence[Published], seconds: float) -> None:
-        self.log.look()
+        # Reading the log costs more than publishing. Only joins notify of other documents than those in `published`.
+        if any(map(_RECIPIENTS, published)) or self.publishing.has_joins:
+            self.log.look()
         self.metrics.published(published, seconds)
         self.remarks.note(published)
 

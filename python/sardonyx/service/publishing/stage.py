@@ -97,8 +97,12 @@ class Publishing:
     def _enqueue(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
     ) -> Awaitable[list[Published]]:
-        has_joins = self.joins.is_used or self.tenant_joins.is_used
-        return self._publisher.publish(self._dated(documents) if has_joins else documents, also)
+        return self._publisher.publish(self._dated(documents) if self.has_joins else documents, also)
+
+    @property
+    def has_joins(self) -> bool:
+        """Whether the operator or a tenant has a join."""
+        return self.joins.is_used or self.tenant_joins.is_used
 
     def match_envelope(self, documents: Sequence[Document]) -> Matches:
         """Only the envelope, the first, counts against a subscription: its contents do when they are published."""
