@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -99,6 +100,29 @@ def test_a_file_that_is_written_in_several_steps(tmp_path, meanwhile, caplog):
     assert "no longer has 4 of its 5 subscriptions" in caplog.text
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells that a file is open")
+def test_a_writer_may_pause_while_it_has_the_file_open(tmp_path):
+    drop(tmp_path, "s.jsonl", lines("abc"))
+    followed = FollowedSubscriptions(tmp_path / "s.jsonl", tmp_path / "index", Limits())
+    assert in_force(followed) == ("abc", "")
+    with open(tmp_path / "s.jsonl", "w") as file:
+        print(lines("a"), end="", file=file, flush=True)
+        ids, problem = in_force(followed)
+        assert (ids, problem.endswith("s.jsonl open for writing")) == ("abc", True)
+        file.write(lines("b"))
+    assert in_force(followed) == ("ab", "")
+
+
+def test_a_pause_without_a_sign_is_reported_when_the_subscriptions_return(tmp_path, caplog):
+    drop(tmp_path, "s.jsonl", "")
+    followed = FollowedSubscriptions(tmp_path / "s.jsonl", tmp_path / "index", Limits())
+    for names, is_reported in [("abcd", False), ("abc", False), ("abce", False), ("ab", False), ("abcef", True)]:
+        drop(tmp_path, "s.jsonl", lines(names))
+        assert in_force(followed) == (names, "")
+        assert ("again has" in caplog.text) == is_reported
+    assert "again has 2 subscriptions that it lacked" in caplog.text
+
+
 def test_an_emptied_file_of_a_folder_counts_only_once_it_is_deleted(tmp_path):
     for name in "ab":
         drop(tmp_path / "rules", f"{name}.jsonl", lines(name))
@@ -127,11 +151,14 @@ def test_the_last_subscription_of_a_store_can_be_unregistered(tmp_path):
 
 
 @pytest.mark.filterwarnings("ignore:.*holds no subscription")
-def test_a_restarted_pipeline_takes_up_empty_subscriptions_only_on_request(spark, tmp_path):
-    places = {"source": "in", "subscriptions": "s.jsonl", "sink": "out", "checkpoint": "state"}
+@pytest.mark.parametrize(
+    ("file", "contents"), [("s.jsonl", [lines("a"), "", ""]), ("s.yaml", [f"- {lines('a')}", "", "[]"])]
+)
+def test_a_restarted_pipeline_takes_up_empty_subscriptions_only_on_request(spark, tmp_path, file, contents):
+    places = {"source": "in", "subscriptions": file, "sink": "out", "checkpoint": "state"}
     command = ["run", *(f"--{name}={tmp_path / place}" for name, place in places.items())]
-    for number, (names, flags) in enumerate([("a", []), ("", []), ("", ["--allow-empty-subscriptions"])]):
-        drop(tmp_path, "s.jsonl", lines(names))
+    for number, flags in enumerate([[], [], ["--allow-empty-subscriptions"]]):
+        drop(tmp_path, file, contents[number])
         orders(tmp_path / "in", [number])
         done = CliRunner().invoke(main, command + flags)
         assert done.exit_code == 0, done.output

@@ -16,10 +16,11 @@ from spark_support import configured, drop, wait_until
 from tests.support.storage import mount
 
 from sardonyx.cli.places import check_source
-from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline
-from sardonyx.spark.pipeline import skipped
+from sardonyx.spark import PipelineSettings, match_each_batch, read_results, run_pipeline, skipped_files
 from sardonyx.spark.pipeline.advice import lossy_options
+from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import SourceSettings
+from sardonyx.spark.streams import skipped
 
 DAY_S = 86_400
 
@@ -69,7 +70,8 @@ def test_a_stream_that_ignored_old_files_takes_them_up_and_repeats_nothing(spark
 
 @pytest.mark.parametrize("options", [{}, {"MaxFileAge": "7d"}])
 def test_a_stream_of_the_user_is_warned_of_the_default_age(spark, tmp_path, caplog, options):
-    dated(tmp_path / "in", "a.xml", 0)
+    for name in ("a.xml", "_b.xml"):
+        dated(tmp_path / "in", name, 0)
     dated(tmp_path, "s.txt", 0, "/order\n")
     each = match_each_batch(
         tmp_path / "s.txt", tmp_path / "state", lambda *_: None, payload="value", document_id="value"
@@ -78,6 +80,37 @@ def test_a_stream_of_the_user_is_warned_of_the_default_age(spark, tmp_path, capl
         availableNow=True
     ).start().awaitTermination()
     assert caplog.text.count(f"{tmp_path}/in that are seven days older") == (not options)
+    assert told(caplog) == {"hidden": [f"{tmp_path}/in/_b.xml"]}
+
+
+def test_the_files_that_a_reader_of_the_user_skips(spark, tmp_path):
+    for name, content in (("a.xml", "<order/>"), (".b.xml", "<order/>"), ("empty.xml", "")):
+        dated(tmp_path, name, 0, content)
+    dated(tmp_path / "deep", "c.xml", 0)
+    expected = {f"{tmp_path}/{name}" for name in (".b.xml", "empty.xml", "deep/c.xml")}
+    batch = spark.read.format("binaryFile").load(str(tmp_path))
+    stream = spark.readStream.format("binaryFile").schema(batch.schema).load(str(tmp_path))
+    assert set(skipped_files(batch.select("content"))) == set(skipped_files(stream)) == expected
+    assert list(skipped_files(spark.read.text(str(tmp_path), recursiveFileLookup=True))) == [f"{tmp_path}/.b.xml"]
+    assert skipped_files(spark.range(1)) == {}
+
+
+def test_a_file_that_is_replaced_under_the_same_time_is_reported_once(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+
+    def replace(name: str) -> None:
+        before = (inbox / name).stat()
+        drop(inbox, name, "<Order/>")
+        os.utime(inbox / name, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    for name in ("during.xml", "after.xml", "kept.xml"):
+        dated(inbox, name, 1)
+    settings = pipeline(tmp_path, str(inbox))
+    run_pipeline(settings, lambda _: replace("during.xml"), spark)
+    assert told(caplog) == {"replaced": ["during.xml"]}
+    replace("after.xml")
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {"replaced": ["after.xml"]}
 
 
 @pytest.mark.parametrize("is_stream", [False, True])
@@ -112,7 +145,8 @@ def test_the_report_is_what_spark_leaves_out_of_a_remote_table(spark, tmp_path, 
     for name in names:
         drop((tmp_path / name).parent, os.path.basename(name), f'{{"name": "{name}"}}')
     uri, options = mount(tmp_path)
-    skipped.SkippedFiles(spark, SourceSettings(path=uri + pattern, format="json", options=options)).check()
+    files = source_files(spark, SourceSettings(path=uri + pattern, format="json", options=options))
+    skipped.SkippedFiles(spark, "json", files).check()
     assert told(caplog) == expected
     read = spark.read.options(**options).json(uri + pattern, "name string").collect()
     assert set(names) - {row.name for row in read} == {name for each in expected.values() for name in each}

@@ -22,3 +22,10 @@ def test_dates_without_separators_and_milliseconds(spark: SparkSession, kind: st
     assert [row.document_ids for row in found if row.error is None] == [["1741651200000", "20250311000400"]]
     (error,) = (row.error for row in found if row.error is not None)
     assert (error.kind, "'20250231' is ambiguous" in error.message) == ("timestamp", True)
+
+
+@pytest.mark.parametrize("joins_on", ["driver", "executors"])
+def test_seconds_that_look_like_dates_get_a_warning(spark: SparkSession, caplog, joins_on) -> None:
+    frame = spark.createDataFrame([("1", "<on k='1'/>", 260504)], "id string, xml string, at bigint")
+    join(frame, [SOON], payload="xml", document_id="id", timestamp="at", joins_on=joins_on)
+    assert caplog.text.count("the event time 260504 counts as seconds") == 1

@@ -14,7 +14,7 @@ import click
 from sardonyx.cli import codes, common, java, places
 from sardonyx.cli.documents import PROFILE, RECORD
 from sardonyx.compat.cli import old_flag
-from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.errors import MissingExtraError, SardonyxError, SettingsError
 from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.model import from_microseconds
@@ -229,9 +229,24 @@ def _check(settings: PipelineSettings) -> None:
     if not is_external(settings.subscriptions):
         subscriptions = local_path(settings.subscriptions, "subscriptions")
         if not is_published(subscriptions):
-            places.check_subscriptions(str(subscriptions))
+            _check_subscriptions(str(subscriptions), settings.checkpoint)
     if settings.sink.path is not None and is_local:
         places.check_sink(settings.sink.path, is_new=settings.checkpoint is None and not settings.sink.by_outcome)
+
+
+def _check_subscriptions(path: str, checkpoint: str | None) -> None:
+    """A stream that restarts has its previous subscriptions, which stay in force while the source is unreadable."""
+    from sardonyx.generations import is_published
+    from sardonyx.spark.streams.followed import OWN_DIRECTORY
+
+    try:
+        places.check_subscriptions(path)
+    except SardonyxError as error:
+        if checkpoint is None:
+            raise
+        if not is_remote(checkpoint) and not is_published(local_path(checkpoint, "checkpoint") / OWN_DIRECTORY):
+            raise
+        common.warn(f"the stream goes on only with the subscriptions in its checkpoint: {error}")
 
 
 def described(batch: BatchReport) -> str:

@@ -15,7 +15,8 @@ from pyspark.sql import functions as sf
 
 from sardonyx.compat.spark_config import SourceConfig
 from sardonyx.spark.column.population import given_limits
-from sardonyx.spark.pipeline.location import ANY_FILE_AGE, source_files
+from sardonyx.spark.inputs.listing import ANY_FILE_AGE
+from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import _below, source_documents
 from sardonyx.spark.pipeline.settings import PipelineSettings
 from sardonyx.system.locations import uri_scheme

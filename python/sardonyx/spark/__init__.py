@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from sardonyx.spark.pipeline.runner import BatchReport, run_pipeline
     from sardonyx.spark.pipeline.settings import PipelineSettings, SinkSettings, SourceSettings
     from sardonyx.spark.streams.each_batch import match_each_batch
+    from sardonyx.spark.streams.own_readers import skipped_files
 
 _PLACES = {
     "BatchReport": "pipeline.runner",
@@ -50,6 +51,7 @@ _PLACES = {
     "read_results": "pipeline.results",
     "record_rows": "inputs.records",
     "run_pipeline": "pipeline.runner",
+    "skipped_files": "streams.own_readers",
 }
 
 __all__ = [
@@ -71,6 +73,7 @@ __all__ = [
     "read_results",
     "record_rows",
     "run_pipeline",
+    "skipped_files",
 ]
 
 

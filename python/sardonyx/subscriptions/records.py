@@ -104,7 +104,7 @@ def _from_entries(
                 sharing += batch.table["namespaces"].null_count
                 batches.append(replace(batch, table=empty, refused=()))
     if batches is None:
-        raise SubscriptionFileError(f"{path}: there must be a list of subscriptions")
+        raise SubscriptionFileError(f"{path}: there must be a list of subscriptions; write [] for none")
     options.check(path, size=sharing * len(columns.as_cell(defaults.namespaces)))
     spool.seek(0)
     for batch in batches:

@@ -18,9 +18,35 @@ from sardonyx.spark.hadoop import is_glob
 from sardonyx.system.storage.copies import TemporaryPath
 from sardonyx.system.storage.hadoop import HadoopFileSystem
 
-__all__ = ["Listed", "listing", "without_authority"]
+__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "Listed", "SourceFiles", "listing", "without_authority"]
+
+FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
+"""The formats, in lower case, whose files Spark finds by listing folders."""
+
+ANY_FILE_AGE = {"maxFileAge": "36500000d"}
+"""By default, a stream ignores files that are seven days older than its newest one.
+
+Spark's log in the checkpoint keeps every file whatever its age, and a restart loads all of it. So an existing stream
+repeats nothing under this option, and takes up the files that it has ignored.
+"""
 
 _AUTHORITY = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:(?://[^/]*)?")
+
+
+class SourceFiles(NamedTuple):
+    """A source as Spark's reader takes it."""
+
+    path: str | None
+    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern."""
+    root: str | None
+    """The part of the path before its first wildcard, to which the ids of documents are relative."""
+    options: dict[str, str]
+    is_local: bool
+    """Whether the source is of the format `binaryFile` and on the local file system."""
+
+    def option(self, name: str) -> str | None:
+        """The value of an option. As in Spark, case does not matter, and the last spelling counts."""
+        return {key.lower(): value for key, value in self.options.items()}.get(name.lower())
 
 
 class Listed(NamedTuple):

@@ -107,7 +107,7 @@ class SplitTask:
     waits: bool = True
     """Whether to wait for local files that are still being written."""
     opened: Accumulator[Any] | None = None
-    """Gets the path of each file, and the modification time in milliseconds of one that was waited for."""
+    """Gets the path of each file, and if the task waited for it, its `st_mtime` in milliseconds and `st_ctime_ns`."""
 
     def __call__(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """The documents of all files of one task, in order."""
@@ -136,15 +136,16 @@ class SplitTask:
             return [reader.failure(unreadable(file.error))]
         return self._local_items(reader, path) if file.content is None else reader.items(file.content, path)
 
-    def _note_opened(self, path: str, modified_ms: int | None) -> None:
+    def _note_opened(self, path: str, times: tuple[int, int] | None) -> None:
         if self.opened is not None:
-            self.opened.add([(path, modified_ms)])
+            self.opened.add([(path, times)])
 
     def _local_items(self, reader: FileReader, path: str) -> Iterator[Item]:
         try:
             path = _local(path)
             if self.waits:
-                self._note_opened(path, wait_for_writer(path).st_mtime_ns // 10**6)
+                status = wait_for_writer(path)
+                self._note_opened(path, (status.st_mtime_ns // 10**6, status.st_ctime_ns))
             file = open(path, "rb")  # noqa: SIM115
         except (OSError, ValueError) as error:  # a path can be no path at all
             if self.record is None and isinstance(error, OSError) and not _is_about_file(error, path):

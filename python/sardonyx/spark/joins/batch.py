@@ -17,6 +17,7 @@ from pyspark.sql import functions as sf
 
 from sardonyx import _core, compat
 from sardonyx.joins.session import JOIN_ERRORS
+from sardonyx.joins.small_times import SmallTimes
 from sardonyx.model import to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
 from sardonyx.settings import JoinSettings, Limits
@@ -108,6 +109,7 @@ def join(
             )
     finally:
         parts.unpersist()
+    SmallTimes().see(engine.stats()["watermark_us"])
     return joined_frame(documents.sparkSession, rows)
 
 
@@ -139,6 +141,7 @@ class BatchJoins:
         self._durable = DurableJoins(directory, checkpoint, settings, limits)
         self._times = EventTimes(open_folder(checkpoint, "checkpoint"), self._settings["lateness_us"])
         self._optional_timestamps = optional_timestamps
+        self._small_times = SmallTimes()
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
 
@@ -166,6 +169,7 @@ class BatchJoins:
             engine.index, witnesses["document_id"].combine_chunks(), said, self._ids, said["arrival_us"]
         )
         self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
+        self._small_times.see(self.stats["watermark_us"], self._settings["lateness_us"])
         return joined_frame(batch.sparkSession, rows)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 
-from sardonyx.spark.pipeline.location import FILE_SOURCES
+from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.settings import PipelineSettings
 
 __all__ = ["SHARED_TIMES", "JoinAdvice", "lossy_options"]

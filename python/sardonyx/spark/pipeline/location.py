@@ -3,44 +3,18 @@
 from __future__ import annotations
 
 import os
-from typing import NamedTuple
 
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob
+from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, SourceFiles
 from sardonyx.spark.pipeline.settings import SourceSettings
 from sardonyx.system.locations import uri_scheme
 
-__all__ = ["ANY_FILE_AGE", "FILE_SOURCES", "SourceFiles", "source_files"]
-
-FILE_SOURCES = ("avro", "binaryfile", "csv", "json", "orc", "parquet", "text", "xml")
-"""The formats, in lower case, whose files Spark finds by listing folders."""
-
-ANY_FILE_AGE = {"maxFileAge": "36500000d"}
-"""By default, a stream ignores files that are seven days older than its newest one.
-
-Spark's log in the checkpoint keeps every file whatever its age, and a restart loads all of it. So an existing stream
-repeats nothing under this option, and takes up the files that it has ignored.
-"""
+__all__ = ["source_files"]
 
 _WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
 """Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
-
-
-class SourceFiles(NamedTuple):
-    """A source as Spark's reader takes it."""
-
-    path: str | None
-    """`SourceSettings.path`: absolute, and escaped where it only looks like a glob pattern."""
-    root: str | None
-    """The part of the path before its first wildcard, to which the ids of documents are relative."""
-    options: dict[str, str]
-    is_local: bool
-    """Whether the source is of the format `binaryFile` and on the local file system."""
-
-    def option(self, name: str) -> str | None:
-        """The value of an option. As in Spark, case does not matter, and the last spelling counts."""
-        return {key.lower(): value for key, value in self.options.items()}.get(name.lower())
 
 
 def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:

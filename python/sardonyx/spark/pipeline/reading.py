@@ -19,8 +19,8 @@ from sardonyx.spark.inputs.listing import without_authority
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.pipeline.skipped import OpenedFiles
 from sardonyx.spark.portability import in_session, try_timestamp
+from sardonyx.spark.streams.skipped import OpenedFiles
 
 __all__ = ["source_documents"]
 

@@ -30,14 +30,15 @@ from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, JoinAdvice, lossy_options
+from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
-from sardonyx.spark.pipeline.skipped import OpenedFiles, SkippedFiles
 from sardonyx.spark.pipeline.writing import Sink, open_sink
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
+from sardonyx.spark.streams.skipped import OpenedFiles, SkippedFiles
 from sardonyx.spark.subscriptions import FileSource, open_source
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage import Folder
@@ -142,12 +143,23 @@ def run_documents(
     spark = documents.sparkSession
     for warning in lossy_options(spark, settings, is_new_stream=False):
         _LOG.warning("%s", warning)
-    skipped = SkippedFiles(spark, settings.source, reports_empty=not hooks.reads_empty_files)
+    skipped = _skipped_files(spark, settings, hooks)
     _interruptible(skipped.check, lambda: None, hooks.poll)
     if prefilter is not None:
         _prefilter_once(documents, settings, on_batch, prefilter)
     else:
         _run_once(documents, settings, on_batch, hooks)
+
+
+def _skipped_files(
+    spark: SparkSession,
+    settings: PipelineSettings,
+    hooks: Hooks,
+    checkpoint: Checkpoint | None = None,
+    opened: OpenedFiles | None = None,
+) -> SkippedFiles:
+    kind, files = settings.source.format, source_files(spark, settings.source)
+    return SkippedFiles(spark, kind, files, checkpoint, opened, reports_empty=not hooks.reads_empty_files)
 
 
 def _index_dtd(settings: PipelineSettings, spark: SparkSession) -> str | os.PathLike[str] | None:
@@ -358,7 +370,7 @@ def _run_stream(
         sink = open_sink(spark, settings, each.checkpoint)
     for warning in lossy_options(spark, settings, is_new_stream=each.checkpoint.logs.last_planned() < 0):
         _LOG.warning("%s", warning)
-    skipped = SkippedFiles(spark, settings.source, each.checkpoint, opened, reports_empty=not hooks.reads_empty_files)
+    skipped = _skipped_files(spark, settings, hooks, each.checkpoint, opened)
     writer = each.attach(documents).foreachBatch(match)
     trigger: dict[str, Any] = {"availableNow": True}
     if not isinstance(settings.trigger, str):

@@ -24,8 +24,8 @@ from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.streams.checkpoint import Checkpoint
-from sardonyx.spark.streams.file_age import warn_of_file_age
-from sardonyx.spark.streams.followed import FollowedSubscriptions
+from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
+from sardonyx.spark.streams.own_readers import OwnReaders
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["EachBatch", "match_each_batch"]
@@ -73,8 +73,10 @@ def match_each_batch(
     `matcher` and `Matcher`.
 
     If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
-    active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, and subscriptions
-    that are refused. Raises `SettingsError`, and in the first batch the errors of reading subscriptions. That batch
+    active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, subscriptions
+    that are refused, and files that the stream's reader skips.
+
+    Raises `SettingsError`, and in the first batch the errors of reading subscriptions. That batch
     also raises `GenerationError` or `JoinStateError` if `checkpoint` belongs to another query, or lacks the pins or
     join state of earlier batches; `allow_state_loss` continues without those. Use the function for one query at a time.
 
@@ -103,6 +105,7 @@ def match_each_batch(
         joins_on=joins_on,
         arrival=arrival,
         allow_empty_subscriptions=allow_empty_subscriptions,
+        has_own_reader=True,
     )
     each.checkpoint.mark_new()
     return each
@@ -130,10 +133,12 @@ class EachBatch:
         joins_on: JoinsOn | None = None,
         arrival: str | Column | datetime | None = None,
         allow_empty_subscriptions: bool = False,
+        has_own_reader: bool = False,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
         `columns` are payload, document id, stream and timestamp. Without `joins` these are left out, which is logged.
+        With `has_own_reader`, the files that the user's reader skips are logged too.
         """
         self.checkpoint = Checkpoint(
             checkpoint, joins=joins is not None, allow_state_loss=allow_state_loss, spark=spark, joins_on=joins_on
@@ -141,8 +146,9 @@ class EachBatch:
         """Where pins and join state are kept."""
         self._home = self.checkpoint.folder
         self._followed = FollowedSubscriptions(
-            subscriptions, self._home / "sardonyx-index", limits, dtd, defaults, spark, allow_empty_subscriptions
+            subscriptions, self._home / OWN_DIRECTORY, limits, dtd, defaults, spark, allow_empty_subscriptions
         )
+        self._readers = OwnReaders(self.checkpoint) if has_own_reader else None
         self._handle = handle
         self._columns = columns
         self._arrival = arrival
@@ -179,8 +185,8 @@ class EachBatch:
         if isinstance(self._joins, BucketJoins):
             self._joins.check_attached(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
-        if self.matcher is None:
-            warn_of_file_age(batch.sparkSession)
+        if self._readers is not None:
+            self._readers.check(batch.sparkSession)
         self._process(batch, batch_id)
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002

@@ -29,7 +29,10 @@ from sardonyx.spark.subscriptions import Built, Source, open_source
 from sardonyx.subscriptions.tabular import Defaults
 from sardonyx.system.storage import Folder, Location, open_folder
 
-__all__ = ["FollowedSubscriptions"]
+__all__ = ["OWN_DIRECTORY", "FollowedSubscriptions"]
+
+OWN_DIRECTORY = "sardonyx-index"
+"""The folder in a checkpoint for the generations that a stream builds."""
 
 REMOVAL_SETTLED_S = 5.0
 """How long a source that has lost subscriptions must stay as it is, before a batch goes on without them."""
@@ -66,6 +69,8 @@ class FollowedSubscriptions:
         self._allow_empty = allow_empty
         self._taken: tuple[object, Population] | None = None
         """The source's version that was last published."""
+        self._missing: pa.Array | None = None
+        """The ids that the last change removed."""
         self.owned = isinstance(source, Source)
         """Whether `directory` is the stream's own, and so its to clean."""
         if dtd is not None and not self.owned:
@@ -147,7 +152,18 @@ class FollowedSubscriptions:
                     raise _UnfinishedError(f"{source.name} lacks {removed:,} of them, and is still being filled")
         if 2 * removed > previous.subscriptions:
             _LOG.warning("%s no longer has %s of its %s subscriptions", source.name, removed, previous.subscriptions)
+        self._warn_of_returns(source, built)
+        self._missing = _missing(previous, built) if removed else None
         return built
+
+    def _warn_of_returns(self, source: Source, built: Built) -> None:
+        """Warn if subscriptions come back with the next change: then their writer had only paused, without a sign."""
+        if self._missing is not None and len(back := self._missing.filter(_are_built(self._missing, built))):
+            _LOG.warning(
+                "%s again has %s subscriptions that it lacked, such as %r, and the batches in between were matched "
+                "without them. If its writer had only paused, rename a complete file or use a transactional table",
+                source.name, f"{len(back):,}", back[0].as_py(),
+            )  # fmt: skip
 
     def _checked_removals(self, source: Source, built: Built, previous: Generation) -> int:
         """How many of the previous subscriptions are missing; raises `_UnfinishedError` on any sign of a writer."""
@@ -181,11 +197,21 @@ def _lasting_id(letter: DeadLetter) -> str | None:
 
 def _removed(previous: Generation, built: Built) -> int:
     """How many subscriptions of a generation are not among the built ones."""
+    missing = _missing(previous, built)
+    return max(0, previous.subscriptions - len(built.broker)) if missing is None else len(missing)
+
+
+def _missing(previous: Generation, built: Built) -> pa.Array | None:
+    """The ids of a generation that are not among the built ones; None if it is of another version, or damaged."""
     try:
         before = pa.array(_core.Index.load(previous.path, verify=False).ids())
-    except (IndexFormatError, OSError):  # saved by another version, or damaged
-        return max(0, previous.subscriptions - len(built.broker))
-    return len(before) - int(pc.is_in(before, pa.array(built.broker.index.ids())).true_count)
+    except (IndexFormatError, OSError):
+        return None
+    return before.filter(pc.invert(_are_built(before, built)))
+
+
+def _are_built(ids: pa.Array, built: Built) -> pa.Array:
+    return pc.is_in(ids, pa.array(built.broker.index.ids()))
 
 
 def _report(generation: Generation) -> str:

@@ -18,12 +18,15 @@ from sardonyx.subscriptions import is_index
 from sardonyx.subscriptions.readers import reader_for
 from sardonyx.subscriptions.sources import files_of
 from sardonyx.subscriptions.tabular import Defaults
-from sardonyx.system.growing import settled, wait_for_writer
+from sardonyx.system.growing import is_open_for_writing, settled, wait_for_writer
 from sardonyx.system.locations import is_remote, local_path, redacted
 from sardonyx.system.storage import hadoop
 from sardonyx.system.storage.mirror import Mirror
 
 __all__ = ["FileSource"]
+
+_LONGEST_PAUSE_S = 600.0
+"""A program that keeps a file open, but has not changed it for so long, has finished writing it."""
 
 
 class FileSource(Source):
@@ -96,6 +99,9 @@ class FileSource(Source):
             changes += [folder.stat().st_ctime for folder in {self._path, *(file.parent for file in statuses)}]
             empty = next((self._located(str(file)) for file, status in statuses.items() if not status.st_size), None)
             built = built._replace(writer=writer_in(self.name, os.listdir(self._path)), empty_file=empty)
+        recent = (file for file, status in statuses.items() if time.time() - status.st_ctime < _LONGEST_PAUSE_S)
+        if (held := next(filter(is_open_for_writing, recent), None)) is not None:
+            built = built._replace(writer=f"a program has {held} open for writing")
         return built._replace(quiet_s=max(0.0, time.time() - max(changes)))
 
     def _located(self, message: str) -> str:

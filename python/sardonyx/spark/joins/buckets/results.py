@@ -13,7 +13,7 @@ from pyspark.sql import DataFrame, SparkSession
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
 from sardonyx.spark.schemas import JOINED
 
-__all__ = ["bucket_count", "evaluate", "hot_key_warning", "repairs_left", "void_marks"]
+__all__ = ["bucket_count", "evaluate", "hot_key_warning", "latest_time", "repairs_left", "void_marks"]
 
 DEFAULT_BUCKETS = 200
 
@@ -45,6 +45,11 @@ def void_marks(reports: Sequence[Mapping[str, Any]]) -> bytes:
     """The marks of the duplicates that one bucket has recognised, and that others may have joined."""
     marks = np.frombuffer(bytes.fromhex("".join(report["void"] for report in reports)), "<u8")
     return np.unique(marks).tobytes()
+
+
+def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:
+    """The latest event time that the buckets have seen, in microseconds."""
+    return max((report["clock_us"] for report in reports if report["clock_us"] is not None), default=None)
 
 
 def repairs_left(due: Mapping[str, Any], reports: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:

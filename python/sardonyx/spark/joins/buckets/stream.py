@@ -20,6 +20,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx import _core
 from sardonyx.errors import MissingExtraError, SettingsError
+from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.shipping import ShippedIndex
@@ -27,7 +28,7 @@ from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.buckets.moving import carried_segments
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, repairs_left
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time, repairs_left
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent
@@ -59,6 +60,7 @@ class BucketJoins:
         core = {"cost_limit": limits.cost_limit, **settings.for_core()}
         _core.JoinState(**core)  # reports a mistake here, and not in a worker
         self._log = BatchLog(checkpoint, core, allow_state_loss)
+        self._small_times = SmallTimes()
         self._times = EventTimes(checkpoint, core["lateness_us"])
         self._has_column = False
         self._ids = ids
@@ -124,6 +126,7 @@ class BucketJoins:
         if reports:
             kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note(batch_id, **kinds)
+        self._small_times.see(latest_time(reports))
         counts: Counter[str] = Counter()
         for report in reports:
             counts.update(report["counts"])

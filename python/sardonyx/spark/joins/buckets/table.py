@@ -8,9 +8,10 @@ from pyspark import StorageLevel
 from pyspark.sql import DataFrame
 
 from sardonyx import compat
+from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.portability import is_connect
 
@@ -23,6 +24,7 @@ def join_in_buckets(documents: DataFrame, witnesses: WitnessTask, ids: Notificat
     # `applyInArrow` would do the same, but holds a whole bucket and its results in memory.
     grouped = documents.mapInArrow(task.route, PACKETS).repartition("label").sortWithinPartitions("label")
     rows, reports = evaluate(_held(grouped.mapInArrow(task.join_table, PACKETS)))
+    SmallTimes().see(latest_time(reports))
     if warning := hot_key_warning(reports, task.buckets):
         warnings.warn(warning, stacklevel=compat.caller_level())
     return rows

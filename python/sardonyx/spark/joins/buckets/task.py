@@ -144,7 +144,7 @@ class BucketTask:
                     has_repeated |= kind == REPEATED
                     yield from ((label, kind, content) for content in _pack(self._rows(chunk, said)))
         summary = bucket.finish()
-        report = {name: summary[name] for name in ("units", "hot_keys")} | {
+        report = {name: summary[name] for name in ("units", "hot_keys", "clock_us")} | {
             "has_repeated": has_repeated,
             "has_dated": DATED in signs,
             "has_undated": UNDATED in signs,

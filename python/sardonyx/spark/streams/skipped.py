@@ -1,8 +1,9 @@
-"""Telling the user of the files in a pipeline's source that Spark skips without a word."""
+"""Telling the user of the files in a source that Spark skips without a word."""
 
 from __future__ import annotations
 
 import logging
+import os
 import posixpath
 import re
 import time
@@ -15,12 +16,10 @@ from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.accumulators import collector
-from sardonyx.spark.hadoop import is_glob
-from sardonyx.spark.inputs.listing import Listed, listing, without_authority
-from sardonyx.spark.pipeline.location import ANY_FILE_AGE, FILE_SOURCES, source_files
-from sardonyx.spark.pipeline.settings import SourceSettings
+from sardonyx.spark.hadoop import HadoopPath, is_glob
+from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, Listed, SourceFiles, listing, without_authority
 from sardonyx.spark.streams.checkpoint import Checkpoint
-from sardonyx.system.storage import LocalFolder, open_folder
+from sardonyx.system.storage import Folder, LocalFolder, open_folder
 
 __all__ = ["OpenedFiles", "SkippedFiles"]
 
@@ -32,6 +31,12 @@ _NAMED = 5
 
 _OPENED = "sardonyx-files.json"
 """By path, the modification time at which a file was read, if its writer went on after Spark had listed it."""
+
+_CHECKED = "sardonyx-checked.json"
+"""`offset`: the last entry of Spark's log at the last check. `ctime_ns`: the latest status change of its files then."""
+
+_Opened = tuple[int, int] | None
+"""The modification time in milliseconds and the `st_ctime_ns` of a file, if its task waited for its writer."""
 
 _BOOKKEEPING = re.compile(
     r"_SUCCESS|_temporary|_spark_metadata|_delta_log|_(common_)?metadata|_(started|committed)_\w+"
@@ -47,8 +52,12 @@ _REASONS = {
     "unlogged": "the folder is the sink of another stream, whose log _spark_metadata lacks them; move them elsewhere",
     "old": "they are older than the source option maxFileAge allows",
     "changed": "they changed after the stream had taken them, and it reads each name once; give them new names",
+    "replaced": "they kept their modification time, but were replaced or given new attributes after the stream had "
+    "taken them, and it reads each name once; give new content a new name",
     "gone": "they were deleted or empty when their batch ran",
 }
+_FOUND_ONCE = ("gone", "replaced")
+"""Reasons that only one check finds."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -56,14 +65,39 @@ class OpenedFiles:
     """The files that the tasks of a stream have opened."""
 
     def __init__(self, spark: SparkSession) -> None:
-        self._reported: deque[tuple[str, int | None]] = deque()
+        self._reported: deque[tuple[str, _Opened]] = deque()
         self.accumulator = collector(spark.sparkContext, self._reported)
         """For `SplitTask.opened`."""
 
-    def take(self) -> dict[str, int | None]:
-        """The paths since the last call, each with its modification time then, if the task waited for its writer."""
+    def take(self) -> dict[str, _Opened]:
+        """The paths since the last call, each with its times then."""
         reported = (self._reported.popleft() for _ in range(len(self._reported)))
-        return {without_authority(path): modified_ms for path, modified_ms in reported}
+        return {without_authority(path): times for path, times in reported}
+
+
+class _Replacements:
+    """One check of local files by the time of their last status change, which no copy can preserve."""
+
+    def __init__(self, checkpoint: Folder) -> None:
+        self._checkpoint = checkpoint
+        self._before = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
+        self._now = {**self._before, "offset": -1}
+
+    def is_touched(self, path: str, offset: int, opened_ns: int | None) -> bool:
+        """Whether a file of Spark's log has changed since a task opened it, or else since the last check."""
+        try:
+            changed_ns = os.stat(path).st_ctime_ns
+        except OSError:  # deleted since the listing
+            return False
+        self._now = {"offset": max(self._now["offset"], offset), "ctime_ns": max(self._now["ctime_ns"], changed_ns)}
+        if opened_ns is not None:
+            return changed_ns > opened_ns
+        return offset <= self._before["offset"] and changed_ns > self._before["ctime_ns"]
+
+    def save(self) -> None:
+        """Make this check the last one."""
+        if self._now != self._before:
+            self._checkpoint.write_json(_CHECKED, self._now)
 
 
 class SkippedFiles:
@@ -72,7 +106,8 @@ class SkippedFiles:
     def __init__(
         self,
         spark: SparkSession,
-        source: SourceSettings,
+        source_format: str,
+        files: SourceFiles,
         checkpoint: Checkpoint | None = None,
         opened: OpenedFiles | None = None,
         *,
@@ -80,11 +115,11 @@ class SkippedFiles:
     ) -> None:
         """Create it before the stream of `checkpoint` starts. It does nothing for sources other than files."""
         self._spark, self._checkpoint, self._opened = spark, checkpoint, opened
-        self._files = source_files(spark, source)
-        self._path = (self._files.path or self._files.option("path")) if source.format.lower() in FILE_SOURCES else None
-        self._reports_empty = reports_empty and source.format == "binaryFile"
+        self._files = files
+        self._path = (files.path or files.option("path")) if source_format.lower() in FILE_SOURCES else None
+        self._reports_empty = reports_empty and source_format.lower() == "binaryfile"
         self._checked_offset = -1 if checkpoint is None or self._path is None else checkpoint.logs.file_offset()
-        self._unmatched: dict[str, int | None] = {}
+        self._unmatched: dict[str, _Opened] = {}
         """Opened files whose batch was not committed at the last check."""
         self._suspected: set[tuple[str, Listed]] = set()
         self._told: set[tuple[str, str]] = set()
@@ -96,10 +131,11 @@ class SkippedFiles:
         if time.monotonic() >= self._due:
             self._check(is_patient=True)
 
-    def check(self, *, only_if_quick: bool = False) -> None:
-        """Report all skipped files now."""
+    def check(self, *, only_if_quick: bool = False) -> dict[str, str]:
+        """Report all skipped files now; returns their paths with the reasons."""
         if not only_if_quick or self._duration_s < CHECK_INTERVAL_S:
             self._check(is_patient=False)
+        return dict(sorted((file.path, _REASONS[reason]) for reason, file in self._suspected))
 
     def _check(self, is_patient: bool) -> None:
         if self._path is None:
@@ -111,7 +147,9 @@ class SkippedFiles:
             reason = " ".join(str(error).splitlines()[:2])
             _LOG.warning("cannot check which files of the source Spark skips: %s", reason)
         else:
-            self._report({each for each in skipped if not is_patient or each in self._suspected or each[0] == "gone"})
+            self._report(
+                {each for each in skipped if not is_patient or each in self._suspected or each[0] in _FOUND_ONCE}
+            )
             self._suspected = skipped
             self._told &= {(reason, file.path) for reason, file in skipped}
         self._duration_s = time.monotonic() - started
@@ -147,7 +185,7 @@ class SkippedFiles:
                 yield reason, entry
         if self._checkpoint is not None:
             present = {entry.path for entry in entries}
-            found = self._skipped_by_stream(self._checkpoint, offset, files, present)
+            found = self._skipped_by_stream(self._checkpoint, path, offset, files, present)
             yield from (each for each in found if each[0] != "old" or is_wanted(posixpath.basename(each[1].path)))
 
     def _name_filter(self) -> Callable[[str], bool]:
@@ -172,7 +210,7 @@ class SkippedFiles:
         return lambda file: "nested" if file.depth else None
 
     def _skipped_by_stream(
-        self, checkpoint: Checkpoint, offset: int, files: dict[str, Listed], present: set[str]
+        self, checkpoint: Checkpoint, path: str, offset: int, files: dict[str, Listed], present: set[str]
     ) -> Iterator[tuple[str, Listed]]:
         """Compare the files that Spark can read, which this consumes, with Spark's log of the files that it took."""
         if self._opened is not None:
@@ -183,26 +221,34 @@ class SkippedFiles:
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0
         changed: dict[str, Listed] = {}
+        replacements = _Replacements(folder) if HadoopPath(self._spark, path, self._files.options).is_local else None
         for logged in checkpoint.logs.files():
             # Under a limit on the age of files, Spark forgets a name and can take it again.
             file = files.pop(logged.path, None) or changed.pop(logged.path, None)
             newest_ms = max(newest_ms, logged.modified_ms)
+            opened_ms, opened_ns = self._unmatched.get(logged.path) or (None, None)
+            is_touched = file and replacements and replacements.is_touched(file.path, logged.offset, opened_ns)
             if logged.offset > offset:
                 continue
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
             if self._opened is not None and is_new and not was_opened and logged.path not in present:
                 yield "gone", Listed("file", 0, 0, 0, logged.path)
-            read_ms = self._unmatched.pop(logged.path, None) or stored.get(logged.path, logged.modified_ms)
+            self._unmatched.pop(logged.path, None)
+            read_ms = opened_ms or stored.get(logged.path, logged.modified_ms)
             if file is not None and read_ms != logged.modified_ms:
                 read_later[logged.path] = read_ms
             # Older JVMs give modification times in whole seconds.
             if file is not None and file.modified_ms not in (read_ms, read_ms - read_ms % 1000):
                 changed[logged.path] = file
+            elif file is not None and is_touched:
+                yield "replaced", file
         yield from (("changed", file) for file in changed.values())
         self._checked_offset = offset
+        if replacements is not None:
+            replacements.save()
         if read_later != stored:
             folder.write_json(_OPENED, read_later)
-        if (age := self._files.option("maxFileAge")) != ANY_FILE_AGE["maxFileAge"]:
+        if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
             utilities: Any = getattr(self._spark._jvm, "org.apache.spark.network.util.JavaUtils")
             oldest_ms = newest_ms - utilities.timeStringAsMs(age)
             yield from (("old", file) for file in files.values() if file.modified_ms < oldest_ms)

@@ -1,0 +1,114 @@
+"""Warnings for the user's own readers of files, whose paths and options are found in Spark's plan."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from typing import Any
+
+from py4j.protocol import Py4JError
+from pyspark.sql import DataFrame, SparkSession
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.hadoop import escaped
+from sardonyx.spark.inputs.listing import FILE_SOURCES, SourceFiles
+from sardonyx.spark.portability import is_connect
+from sardonyx.spark.streams.checkpoint import Checkpoint
+from sardonyx.spark.streams.skipped import SkippedFiles
+from sardonyx.system.locations import redacted
+
+__all__ = ["OwnReaders", "skipped_files"]
+
+_FILE_SOURCE = "FileSource["
+_LISTING_INDEXES = ("InMemoryFileIndex", "MetadataLogFileIndex")
+"""Others, such as that of Delta, take their files from a catalog or a log."""
+_LOG = logging.getLogger("sardonyx")
+
+
+def skipped_files(documents: DataFrame) -> dict[str, str]:
+    """The files that Spark leaves out of a DataFrame or stream that reads files: by path, the reason and the remedy.
+
+    These are hidden names, empty files, broken links, and files in subfolders that the reader does not enter. It lists
+    the folders on the driver, and the logger `sardonyx` reports the result, or that a listing failed. Raises
+    `SettingsError` with Spark Connect, which cannot list folders. Thread-safe.
+
+        files = spark.read.format("binaryFile").load("incoming")
+        assert not skipped_files(files)
+    """
+    spark = documents.sparkSession
+    if is_connect(spark):
+        raise SettingsError("skipped_files needs a classic Spark session: Spark Connect cannot list folders")
+    sources = _sources(documents._jdf.queryExecution().analyzed())
+    return {path: why for kind, files in sources for path, why in SkippedFiles(spark, kind, files).check().items()}
+
+
+class OwnReaders:
+    """Watches the sources of files of the stream in whose `foreachBatch` it is called. Not thread-safe."""
+
+    def __init__(self, checkpoint: Checkpoint) -> None:
+        self._checkpoint = checkpoint
+        self._watched: list[SkippedFiles] | None = None
+
+    def check(self, spark: SparkSession) -> None:
+        """Log what Spark skips. It does nothing outside a stream, and where the query's plan is not accessible."""
+        if self._watched is None:
+            self._watched = list(self._watchers(spark))
+            for each in self._watched:
+                each.check()  # there may be no second batch
+        for each in self._watched:
+            each.check_if_due()
+
+    def _watchers(self, spark: SparkSession) -> Iterator[SkippedFiles]:
+        if is_connect(spark) or (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
+            return
+        try:
+            key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
+            query = spark._jsparkSession.sharedState().activeStreamingQueries()[key]
+            sources, is_alone = _sources(query.analyzedPlan(), only_streams=True), query.sources().size() == 1
+        except (Py4JError, KeyError) as error:  # Spark has no public API for it
+            _LOG.warning("cannot check which files the stream's reader skips: %s", str(error).partition("\n")[0])
+            return
+        # Spark's log of the files that it took is read only for a query's first source.
+        has_log = is_alone and self._checkpoint.logs.query_id() == query_id
+        for kind, files in sources:
+            if files.option("maxFileAge") is None:
+                _LOG.warning(
+                    "Spark skips the files of %s that are seven days older than its newest one, such as backfilled "
+                    'files: give the reader the option maxFileAge="36500d", or "7d" to confirm the limit',
+                    redacted(str(files.path)),
+                )
+            yield SkippedFiles(spark, kind, files, self._checkpoint if has_log else None)
+
+
+def _sources(plan: Any, *, only_streams: bool = False) -> list[tuple[str, SourceFiles]]:
+    """The format and the files of each different source in a logical plan."""
+    found = []
+    for leaf in _items(plan.collectLeaves()):
+        if leaf.nodeName() == "StreamingRelation" and (name := str(leaf.sourceName())).startswith(_FILE_SOURCE):
+            kind, options = leaf.dataSource().className(), _options(leaf.dataSource())
+            paths = [name.removeprefix(_FILE_SOURCE).removesuffix("]")]
+        elif not only_streams and leaf.nodeName() == "LogicalRelation" and _is_listed(relation := leaf.relation()):
+            kind, options = relation.fileFormat().shortName(), _options(relation)
+            roots = (escaped(root.toString()) for root in _items(relation.location().rootPaths()))
+            paths = [options["path"]] if "path" in options else list(roots)
+        else:
+            continue
+        sources = ((kind, SourceFiles(path, None, options, is_local=False)) for path in paths)
+        found += [each for each in sources if kind.lower() in FILE_SOURCES and each not in found]
+    return found
+
+
+def _is_listed(relation: Any) -> bool:
+    is_files = relation.getClass().getSimpleName() == "HadoopFsRelation"
+    return is_files and relation.location().getClass().getSimpleName() in _LISTING_INDEXES
+
+
+def _options(source: Any) -> dict[str, str]:
+    return {pair._1(): pair._2() for pair in _items(source.options())}
+
+
+def _items(collection: Any) -> Iterator[Any]:
+    """The items of one of Scala's collections."""
+    items = collection.iterator()
+    while items.hasNext():
+        yield items.next()
