@@ -72,8 +72,9 @@ class MatchResult:
 
 def omitted_nodes(results: Iterable[MatchResult]) -> str | None:
     """The warning for the first of some results that lacks nodes, if any does."""
-    cut = next((each for each in results if each.omitted), None)
-    return cut and f"{cut.subscription_id!r} selects more than the {len(cut.nodes):,} nodes given (setting node_limit)"
+    if (cut := next((each for each in results if each.omitted), None)) is None:
+        return None
+    return f"{cut.subscription_id!r} selects more than the {len(cut.nodes):,} nodes given (setting node_limit)"
 
 
 @compat.keywords(seconds=SECONDS)

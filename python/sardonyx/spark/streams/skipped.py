@@ -80,7 +80,7 @@ class _Replacements:
 
     def __init__(self, checkpoint: Folder) -> None:
         self._checkpoint = checkpoint
-        self._before = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
+        self._before: dict[str, int] = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
         self._now = {**self._before, "offset": -1}
 
     def is_touched(self, path: str, offset: int, opened_ns: int | None) -> bool:

@@ -21,7 +21,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in "([0-9]{1,9}|[-+:.,/ TWZé(]|May|Mon|GMT|PM){0,12}") {
+    fn no_text_panics(text in "([0-9]{1,9}|[-+:.,/ TWZéhms(]|May|Mon|GMT|PM){0,12}") {
         prop_assert!(parse_timestamp(&text).map_or(true, |time| MOMENTS.contains(&time)));
         prop_assert!(parse_date(&text).map_or(true, |time| MOMENTS.contains(&time)));
     }
