@@ -48,12 +48,13 @@ GROUP BY s.number ORDER BY s.number
 _CHANGED_AT = {"sqlite": "substr({}.changed_at, 1, 19)", "postgresql": "{}.changed_at"}
 """On SQLite notifications have whole seconds, while the registration of a join has microseconds."""
 
+# For a suspended subscription, `silence_told_at` records that its owner was told of the suspension.
 _ADD = """
 UPDATE subscription SET
     match_count = match_count + found.matches,
     first_matched_at = coalesce(first_matched_at, found.first_at),
     last_matched_at = found.last_at,
-    silence_told_at = NULL
+    silence_told_at = CASE WHEN suspended_at IS NOT NULL THEN silence_told_at END
 FROM ({rows}) AS found
 WHERE subscription.number = found.number AND found.last_at >= {changed_at}
 """
