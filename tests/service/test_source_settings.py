@@ -10,7 +10,7 @@ import pytest
 from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings
 from sardonyx.service.contracts import registry
-from sardonyx.service.settings import SourceSettings
+from sardonyx.service.settings import ChannelSettings, SourceSettings
 
 CLUSTERS = {"main": {"bootstrap.servers": ""}}
 RELEASED_DEFAULTS = {
@@ -53,7 +53,33 @@ def test_every_way_to_make_settings_gives_the_released_attributes(given, name, s
 
 
 def test_a_folder_still_ignores_the_switches_of_feeds():
-    assert SourceSettings(folder="in", repair=False, ignore_counters=False) == SourceSettings(folder="in")
+    given = {"folder": "/in", "repair": False, "ignore_counters": False, "topic": ""}
+    assert SourceSettings(**given).name == settings_with(given).streams["s"].sources[0].name == "/in"
+
+
+def test_the_released_class_of_sources_has_all_fields_and_can_be_copied_and_subclassed():
+    class Mine(SourceSettings, frozen=True):
+        team: str = "news"
+        every_seconds: float | None = 5
+
+    given = {"feed": "https://example.org/a"}
+    assert list(SourceSettings.model_fields) == list(RELEASED_DEFAULTS)
+    assert settings_with(given).model_dump()["streams"]["s"]["sources"] == (RELEASED_DEFAULTS | given,)
+    assert SourceSettings(**given).model_copy(update={"feed": None, "folder": Path("/in")}).name == "/in"
+    (mine,) = settings_with(Mine(**given)).streams["s"].sources
+    assert (type(mine), mine.team, mine.name, mine.seconds) == (Mine, "news", given["feed"], 5)
+
+
+def test_the_released_class_of_channels_has_all_fields_and_can_be_subclassed():
+    class Mine(ChannelSettings, frozen=True):
+        team: str = "news"
+
+    topic = ChannelSettings(url="", kafka="main", topic="t")
+    channels = {"dumped": topic.model_dump(), "topic": topic, "mine": Mine(url=" json://example.org ")}
+    found = ServiceSettings(kafka=CLUSTERS, channels=channels).channels
+    assert (found["dumped"], found["topic"].connector) == (topic, "kafka")
+    assert (topic.model_dump()["url"], topic.model_dump()["concurrency"]) == ("", 8)
+    assert (found["mine"].team, found["mine"].expanded_url()) == ("news", "json://example.org")
 
 
 @pytest.mark.parametrize(

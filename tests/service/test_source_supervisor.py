@@ -9,10 +9,13 @@ from typing import Any
 
 import pytest
 
+from sardonyx.model import DeadLetter
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.publishing.publisher import BusyError
+from sardonyx.service.sources import runner
+from tests.service.clock import SimulatedClock
 from tests.service.conftest import listening, make, soon
 from tests.support.feeds import Poller, stored
 
@@ -120,6 +123,17 @@ class Unexplained(Buggy):
         raise KeyError("explain")
 
 
+class Grouped(Queue):
+    async def batches(self):
+        async def fail():
+            raise ConnectionError
+
+        self.events.append("connected")
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(fail())
+        yield Batch()
+
+
 class Restless(Source):
     async def batches(self):
         while True:
@@ -131,8 +145,9 @@ def test_a_faulty_source_stops_no_other(tmp_path, caplog):
         "bug": Buggy(ZeroDivisionError("oops")),
         "cancelled": Buggy(asyncio.CancelledError()),
         "no batch": Buggy("<a/>"),
+        "group": Grouped(),
         "ended": Buggy(Batch()),
-        "token": Buggy(SourceError("refused: https://example.org/?password=s3cret\0")),
+        "token": Buggy(SourceError("refused: amqp://me:s3cret@example.org/?password=s3cret\0")),
     }
 
     async def test():
@@ -143,12 +158,16 @@ def test_a_faulty_source_stops_no_other(tmp_path, caplog):
         async with listening(service):
             await soon(lambda: all(each.events.count("connected") >= 3 for each in retried.values()))
             good.waiting.append("a")
-            await soon(lambda: not good.waiting and sum(map(bool, errors(service).values())) == 7)
+            await soon(lambda: not good.waiting and sum(map(bool, errors(service).values())) == 8)
             return ids(service), errors(service)
 
     published, shown = asyncio.run(test())
     assert published == ["a"]
-    assert (shown["good"], shown["bug"], shown["unmade"]) == (None, "ZeroDivisionError: oops", "KeyError: 'key'")
+    assert (shown["good"], shown["bug"], shown["unmade"]) == (
+        None,
+        "ZeroDivisionError: the log has the details",
+        "KeyError: the log has the details",
+    )
     assert shown["unexplained"] == "its connector is faulty; see the log"
     assert caplog.messages.count("reading bug failed") == 1, "one traceback for all failures in a row"
     assert "s3cret" not in caplog.text + shown["token"]
@@ -158,18 +177,20 @@ class Numbered(Source):
     """A polled source whose other side keeps no position."""
 
     def __init__(self, context, last):
-        self.context, self.last = context, last
+        self.marks, self.last = context.marks, last
 
     async def batches(self):
-        for number in range(int(self.context.marks.get("cursor", 0)) + 1, self.last + 1):
-            yield Batch([Message("<a/>", f"n{number}")], marks={"cursor": str(number)})
-        raise SourceError("come back later", timedelta(minutes=5))
+        while (number := int(self.marks.get("cursor", 0)) + 1) <= self.last:
+            marks = {"cursor": str(number), f"at {number}": "", f"at {number - 1}": None}
+            yield Batch([Message("<a/>", f"n{number}")], marks=marks)
+        if self.last < 3:
+            raise SourceError("come back later", timedelta(minutes=5))
 
 
 def test_marks_outlive_a_failure_and_a_restart(tmp_path, caplog):
     @asynccontextmanager
     async def polling(last):
-        service = make(tmp_path)
+        service = make(tmp_path, SimulatedClock())
         yield service, Poller(service, "s", Given(label="n", make=lambda context: Numbered(context, last), interval=1))
         await service.close()
 
@@ -179,7 +200,12 @@ def test_marks_outlive_a_failure_and_a_restart(tmp_path, caplog):
         async with polling(3) as (service, poller):
             assert 290 < await poller.runner.open() <= 300
             await poller.look()
-            assert (ids(service), poller.memory.items) == (["n1", "n2", "n3"], {"cursor": "3"})
+            for _ in range(2):  # idle polls forget nothing
+                await poller.look()
+                service.clock.move(timedelta(days=8))
+            await poller.look()
+            await poller.runner.open()
+            assert (ids(service), poller.memory.items) == (["n1", "n2", "n3"], {"cursor": "3", "at 3": ""})
 
     asyncio.run(test())
     assert "duplicates dropped" not in caplog.text
@@ -217,5 +243,86 @@ def test_a_backlog_of_one_connector_delays_no_other(tmp_path):
                 await soon(lambda: ids(service) == ["a.xml"])
             finally:
                 may_end.set()
+
+    asyncio.run(test())
+
+
+def test_an_empty_batch_does_not_end_a_lasting_fault(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(runner, "_RECOVERY_SECONDS", 3600)
+
+    class Refusing(Queue):
+        async def batches(self):
+            yield Batch()
+            if self.waiting:
+                raise SourceError("refused")
+            while True:
+                await asyncio.sleep(0.01)
+                yield Batch()
+
+    async def test():
+        async with listening(service := service_with(tmp_path, queue=(queue := Refusing("a")))):
+            await soon(lambda: any(each.failures >= 4 for each in service.sources()))
+            assert "works again" not in caplog.text
+            queue.waiting.clear()
+            monkeypatch.setattr(runner, "_RECOVERY_SECONDS", 0.05)
+            await soon(lambda: errors(service) == {"queue": None})
+
+    asyncio.run(test())
+    assert caplog.text.count("works again") == 1
+
+
+def test_a_source_that_hangs_does_not_block_the_shutdown(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(runner, "_CLOSE_SECONDS", 0.05)
+
+    class Hanging(Queue):
+        async def batches(self):
+            try:
+                yield Batch()
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.Event().wait()
+
+        async def close(self):
+            await asyncio.Event().wait()
+
+    async def test():
+        async with listening(service := service_with(tmp_path, queue=Hanging())):
+            await soon(lambda: any(each.succeeded_at for each in service.sources()))
+
+    asyncio.run(test())
+    assert "closing queue failed" in caplog.text
+
+
+def test_the_end_of_the_supervisor_is_logged(tmp_path, caplog, monkeypatch):
+    async def fail(_):
+        raise MemoryError
+
+    async def test():
+        monkeypatch.setattr(runner.Runner, "run", fail)
+        async with listening(service_with(tmp_path, queue=Queue())):
+            await soon(lambda: "sources ended" in caplog.text)
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize("odd", ["a\ud800", "a\0"])
+def test_text_that_no_database_holds_blocks_no_batch(tmp_path, odd):
+    messages = [
+        Message("<a/>", "text", fault=DeadLetter("timestamp", odd)),
+        Message("<a/>", "place", fault=DeadLetter("timestamp", "wrong"), place=odd),
+        Message("<a/>", odd, fault=DeadLetter("timestamp", "wrong")),
+        Message("<a/>", odd),
+        Message("<a/>", "fine"),
+    ]
+
+    class Odd(Source):
+        async def batches(self):
+            yield Batch(messages)
+
+    async def test():
+        service = make(tmp_path)
+        await Poller(service, "s", Given(label="odd", make=lambda _: Odd(), interval=1)).look()
+        assert (errors(service), ids(service), len(service.dead_letters())) == ({"odd": None}, ["fine"], 4)
+        await service.close()
 
     asyncio.run(test())

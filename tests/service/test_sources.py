@@ -313,7 +313,9 @@ def test_a_file_that_stays_broken_is_a_dead_letter(tmp_path: Path) -> None:
         again.store.close()
 
 
-def test_a_file_that_cannot_be_read_keeps_back_no_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_that_cannot_be_read_keeps_back_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     def refuse(path: str, mode: str) -> object:
         if path.endswith("a.xml"):
             raise PermissionError(errno.EACCES, "Permission denied", path)
@@ -325,6 +327,7 @@ def test_a_file_that_cannot_be_read_keeps_back_no_other(tmp_path: Path, monkeypa
             old(folder / name)
         monkeypatch.setattr(folders, "open", refuse, raising=False)
         assert look() == ["b.xml"]
+        assert "(stream s) is failing: " in caplog.text
         monkeypatch.undo()
         assert look() == ["b.xml", "a.xml"]
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from sardonyx.service.connectors.kafka.cluster import clusters_of
+
 _MOVED = {
     **dict.fromkeys(("joins", "notices", "population", "tenant_joins"), "stages.publishing"),
-    **dict.fromkeys(("changing_endpoints", "channels", "clusters", "exported_up_to"), "stages"),
+    **dict.fromkeys(("changing_endpoints", "channels", "exported_up_to"), "stages"),
     **dict.fromkeys(("identity", "open_streams", "site"), "stages"),
     "disconnected": "stages.supervisor",
 }
@@ -15,6 +17,11 @@ _MOVED = {
 
 class OldService:
     """A base class of `Service`."""
+
+    @property
+    def clusters(self: Any) -> dict[str, Any]:
+        """The Kafka clusters of the settings."""
+        return clusters_of(self.settings)
 
     if not TYPE_CHECKING:  # type checkers would accept any name
 

@@ -12,12 +12,21 @@ from typing import Annotated, Any, Self
 from urllib.parse import urlsplit
 
 import yaml
-from pydantic import AfterValidator, BeforeValidator, Field, HttpUrl, SerializeAsAny, WithJsonSchema, model_validator
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    HttpUrl,
+    SerializeAsAny,
+    WithJsonSchema,
+    WrapValidator,
+    model_validator,
+)
 from pydantic_core import PydanticCustomError
 
+from sardonyx.compat.connector_settings import ChannelSettings, SourceSettings
 from sardonyx.errors import SettingsError
-from sardonyx.service.contracts.sources import SourceSettings
-from sardonyx.service.contracts.transports import ChannelSettings
+from sardonyx.service import contracts
 from sardonyx.service.quotas import Quotas
 from sardonyx.settings import BrokerSettings, Settings
 from sardonyx.store.reference_data.settings import LookupSettings
@@ -27,7 +36,9 @@ from sardonyx.system.locations import local_path
 __all__ = ["ChannelSettings", "RequestLimits", "ServiceSettings", "SourceSettings", "StreamSettings", "WebhookSettings"]
 
 _Folder = Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))]
-_Source = Annotated[SerializeAsAny[SourceSettings], WithJsonSchema({"type": "object"})]
+_ANY_KEYS = WithJsonSchema({"type": "object"})
+_Source = Annotated[contracts.SourceSettings, WrapValidator(SourceSettings.accept), SerializeAsAny(), _ANY_KEYS]
+_Channel = Annotated[contracts.ChannelSettings, WrapValidator(ChannelSettings.accept), SerializeAsAny(), _ANY_KEYS]
 
 
 class StreamSettings(Settings, frozen=True):
@@ -180,7 +191,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         "always allowed, and all others refused.",
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
-    channels: Annotated[Mapping[str, SerializeAsAny[ChannelSettings]], BeforeValidator(_check_channels)] = Field(
+    channels: Annotated[Mapping[str, _Channel], BeforeValidator(_check_channels)] = Field(
         default_factory=dict, description="Mail, chat and push services, and Kafka topics, by name."
     )
     kafka: _Clusters = Field(

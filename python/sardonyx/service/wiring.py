@@ -46,7 +46,8 @@ class Stages:
         self.settings, self.clock = settings, clock
         # Wrong settings, and a file of the user's under the name of the key, are refused before the first write.
         read_key_file(settings.data / "key")
-        self.clusters, self.site = clusters_of(settings), site_of(settings)
+        clusters_of(settings)
+        self.site = site_of(settings)
         self.channels = Channels(settings, clock)
 
         settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -118,14 +118,15 @@ class FolderSource(Source):
         new = [file for name, file in found.items() if not f"{known.get(name, '')} ".startswith(f"{file.mark} ")]
         # Looking at a very large folder takes a while, and must not keep a processor busy.
         self.delay_seconds = 10 * (time.monotonic() - started)
-        yield Batch(marks={name: known[name] for name in found if name in known})
+        if error is None:  # otherwise the files that cannot be seen may still be there
+            await asyncio.to_thread(self._memory.retain, found)
         batches = self._batches(new)
         while new and (batch := await asyncio.to_thread(next, batches, None)):
             yield Batch(batch.messages, policy=FILES)
             last = await asyncio.to_thread(self._intake.last_number)
-            yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()}, problem=self._fault)
-        if error is not None:
-            raise SourceError(error)  # the files that could not be seen stay remembered
+            yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
+        if fault := error or self._fault:
+            raise SourceError(fault)
 
     def _files(self) -> tuple[Mapping[str, _File], str | None]:
         """All files by name, and what cannot be looked into."""

@@ -6,12 +6,9 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, ClassVar, Protocol, Self
+from typing import Any, ClassVar, Protocol
 
-from pydantic import model_validator
-
-from sardonyx.compat.sources import OldSourceSettings, without_idle_keys
-from sardonyx.errors import SettingsError
+from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import public_url
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
@@ -39,8 +36,8 @@ class Batch:
     _: KW_ONLY
     position: Any = None
     """Whatever the source needs in `acknowledge`, such as delivery tags."""
-    marks: Mapping[str, str] = field(default_factory=dict)
-    """Items to remember after the commit, each with a mark of its content; see `SourceContext.marks`."""
+    marks: Mapping[str, str | None] = field(default_factory=dict)
+    """What to remember in `SourceContext.marks` after the commit, such as a cursor. None deletes a key."""
     problem: str | None = None
     """Why some items of a poll are not published. It is shown, but causes no backoff."""
     policy: Policy = MESSAGES
@@ -62,10 +59,7 @@ class SourceContext(Protocol):
 
     @property
     def marks(self) -> Mapping[str, str]:
-        """The marks of committed batches, also from before a restart.
-
-        Each poll must give the marks of all items that are still there; the others are forgotten within a week.
-        """
+        """A live view of the marks of all committed batches, also from before a restart. They stay until deleted."""
 
 
 class Source(ABC):
@@ -97,11 +91,11 @@ class Source(ABC):
         """Release what outlives a call of `batches`."""
 
     def explain(self, error: BaseException) -> str | None:
-        """An expected error as text without secrets. None for a bug, whose traceback is logged."""
-        return str(error) or type(error).__name__ if isinstance(error, SourceError | OSError) else None
+        """An expected error as text without secrets. None for a bug, whose text goes only to the log."""
+        return str(error) or type(error).__name__ if isinstance(error, SourceError | SardonyxError | OSError) else None
 
 
-class SourceSettings(OldSourceSettings, ConnectorSettings, frozen=True):
+class SourceSettings(ConnectorSettings, frozen=True):
     """Where the documents of a stream come from. The key that names a connector selects its subclass.
 
     >>> source = SourceSettings(feed="https://example.org/alerts.rss")
@@ -131,8 +125,3 @@ class SourceSettings(OldSourceSettings, ConnectorSettings, frozen=True):
 
     def _refusal(self, reason: str) -> Exception:
         return SettingsError(f"source {self.name}: {reason}")
-
-    @model_validator(mode="wrap")
-    @classmethod
-    def _accept_released_keys(cls, given: Any, validate: Callable[[Any], Self]) -> Self:
-        return validate(without_idle_keys(given, cls.model_fields))

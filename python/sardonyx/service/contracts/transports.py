@@ -12,10 +12,9 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, ClassVar, Literal, Protocol
 
-from pydantic import Field, model_validator
+from pydantic import Field
 from pydantic_core import to_json
 
-from sardonyx.compat.channels import OldChannelSettings, without_idle_keys
 from sardonyx.errors import SettingsError
 from sardonyx.profiles import Facts
 from sardonyx.service.clock import Clock
@@ -208,7 +207,7 @@ class Transport(ABC):
         """Disconnect, when delivery stops. Like `send`, it may be `async`."""
 
 
-class ChannelSettings(OldChannelSettings, ConnectorSettings, frozen=True):
+class ChannelSettings(ConnectorSettings, frozen=True):
     """A mail server, chat, push service, topic or queue that endpoints can name.
 
     A connector subclasses it, adds a field of its own name, and declares the subclass as an entry point in the group
@@ -224,11 +223,6 @@ class ChannelSettings(OldChannelSettings, ConnectorSettings, frozen=True):
         default=None,
         description="The tenants that may use it. `null`: all if it has a recipient or `{tenant}`, else none.",
     )
-
-    @model_validator(mode="wrap")
-    @classmethod
-    def _accept_released(cls, given: Any, validate: Callable[[Any], Any]) -> Any:
-        return validate(without_idle_keys(given, cls.model_fields))
 
     def transport(self, name: str, context: TransportContext) -> Transport:  # noqa: ARG002
         """The transport of the channel `name`. Raises `SettingsError` and `MissingExtraError`."""

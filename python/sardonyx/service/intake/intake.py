@@ -208,4 +208,5 @@ def _refused(message: Message, stream: str | None, letter: DeadLetter) -> _Refus
         message = Message(message.payload, message.name, place=message.place)
     document = Document(_name(message), message.payload, message.stream or stream, message.timestamp)
     text = f"{message.place}: {letter.message}" if message.place else letter.message
+    text = text.encode(errors="backslashreplace").decode().replace("\0", "\\x00")  # databases refuse these
     return document, replace(letter, message=text, document_id=document.document_id)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -34,10 +34,11 @@ class Memory:
         self.source_id = source_id
         self.stream = stream
         self._store, self._clock = store, clock
-        row, self._stored = sources.load(store, source_id, stream)
-        marks = {item: _GONE_SINCE.split(mark, 1) for item, mark in self._stored.items()}
+        row, stored = sources.load(store, source_id, stream)
+        marks = {item: _GONE_SINCE.split(mark, 1) for item, mark in stored.items()}
         self.items: dict[str, str] = {item: parts[0] for item, parts in marks.items()}
         self._gone: dict[str, int] = {item: int(parts[1]) for item, parts in marks.items() if len(parts) > 1}
+        self._unsaved: set[str] = set()
         self.etag: str | None = row.etag
         self.last_modified: str | None = row.last_modified
         self.failures: int = row.failures
@@ -54,23 +55,35 @@ class Memory:
         """The items that were in the source at the last look."""
         return {item: mark for item, mark in self.items.items() if item not in self._gone}
 
-    def keep(
-        self, items: Mapping[str, str], error: str | None, next_look: timedelta, *, is_partial: bool = False
-    ) -> None:
-        """Write down the items that are published now, all others being gone, and how it went.
+    def note(self, marks: Mapping[str, str | None]) -> None:
+        """Set the marks of some items; None forgets an item."""
+        for item, mark in marks.items():
+            if self._gone.pop(item, None) is not None or self.items.get(item) != mark:
+                self._unsaved.add(item)
+            if mark is None:
+                self.items.pop(item, None)
+            else:
+                self.items[item] = mark
 
-        An error that `is_partial` concerns single items, and does not count as a failure of the source. What cannot be
-        written now is written by the next call.
+    def retain(self, present: Collection[str]) -> None:
+        """Take all items that are in the source now. The others are gone, and are forgotten after a week."""
+        now = self._clock.now()
+        all_gone = {item: self._gone.get(item, int(now.timestamp())) for item in self.items if item not in present}
+        last = sorted(all_gone.items(), key=lambda each: each[1], reverse=True)[:_MOST_GONE]
+        gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
+        self._unsaved |= gone.keys() ^ self._gone.keys()
+        self._gone = gone
+        self.note(dict.fromkeys(all_gone.keys() - gone.keys()))
+
+    def keep(self, error: str | None, next_look: timedelta, *, is_partial: bool = False) -> None:
+        """Write down how it went, and the items that have changed. If that fails, the next call writes them.
+
+        An error that `is_partial` concerns single items, and does not count as a failure of the source.
         """
         now = self._clock.now()
-        all_gone = {item: self._gone.get(item, int(now.timestamp())) for item in self.items.keys() - items.keys()}
-        last = sorted(all_gone.items(), key=lambda each: each[1], reverse=True)[:_MOST_GONE]
-        self._gone = {item: since for item, since in last if since > (now - _KEPT).timestamp()}
-        self.items = {**{item: self.items[item] for item in self._gone}, **items}
         self.failures = 0 if error is None or is_partial else self.failures + 1
         self.due_at = now + next_look
-        marks = self.items | {item: f"{self.items[item]}{_GONE}{since}" for item, since in self._gone.items()}
-        is_quiet = marks == self._stored and error is None and self._written == (None, self.repairs)
+        is_quiet = not self._unsaved and error is None and self._written == (None, self.repairs)
         if is_quiet and self._written_at is not None and now - self._written_at < _QUIET:
             self.quiet_poll = (now, self.due_at)
             return
@@ -87,7 +100,11 @@ class Memory:
             values["succeeded_at"] = now
         elif self.quiet_poll is not None:
             values["succeeded_at"] = self.quiet_poll[0]
-        changed = {item: mark for item, mark in marks.items() if self._stored.get(item) != mark}
-        sources.save(self._store, self.source_id, self.stream, values, changed, self._stored.keys() - marks.keys())
-        self._stored, self.quiet_poll = marks, None
+        changed = {
+            item: self.items[item] + (f"{_GONE}{self._gone[item]}" if item in self._gone else "")
+            for item in self._unsaved
+            if item in self.items
+        }
+        sources.save(self._store, self.source_id, self.stream, values, changed, self._unsaved - changed.keys())
+        self._unsaved, self.quiet_poll = set(), None
         self._written_at, self._written = now, (error, self.repairs)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import time
 from collections.abc import Callable
 from contextlib import aclosing, nullcontext
@@ -17,6 +18,7 @@ from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.health import Health
 from sardonyx.service.sources.memory import Memory
+from sardonyx.store.db.failures import DATABASE_ERRORS
 
 __all__ = ["Runner", "printable"]
 
@@ -26,11 +28,15 @@ _BUSY = Backoff(0.05, 1)
 _REPORT_SECONDS = 10.0
 """The interval at which the state of a working pushed source is saved."""
 _NEXT_REPORT = timedelta(minutes=1)
+_RECOVERY_SECONDS = 3.0
+"""After a failure, empty batches count as success only so long after connecting: the next message may fail again."""
+_CLOSE_SECONDS = 5.0
+_PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
 
 
 def printable(text: str, characters: int = 1000) -> str:
-    """A source's text as the store and the console may hold it: short, and without tokens or control characters."""
-    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(text)[:characters])
+    """A source's text for the store and the console: short, and without secrets of URLs or control characters."""
+    return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
 
 
 class Runner:
@@ -54,6 +60,7 @@ class Runner:
         self._workers = workers or nullcontext()
         self._source: Source | None = None
         self._report_at = 0.0
+        self._is_stopping = False
 
     async def run(self) -> None:
         """Follow the source until this is cancelled, and close it."""
@@ -65,13 +72,13 @@ class Runner:
             while True:
                 await asyncio.sleep(max(wait, self._source.delay_seconds))
                 began = time.monotonic()
-                wait = await self.read()
+                wait = await self._read_in_task()
                 if not self.health.failures:
                     # Counted from the start of a poll: feeds that finish together after a backlog stay spread out.
                     wait -= (time.monotonic() - began) % wait
         except Exception:
             _logger.exception("%s breaks the contract of sources, and is not read until a restart", self.health.name)
-            await self._report(self._present(), "its connector is faulty; see the log", _NEXT_REPORT, is_partial=False)
+            await self._report("its connector is faulty; see the log", _NEXT_REPORT, is_partial=False)
         finally:
             await self._close()
 
@@ -84,7 +91,7 @@ class Runner:
             self.memory = memory
             self._source = self._make(Context(shared, memory, self._workers))
         except Exception as error:  # noqa: BLE001  it is shown, and must not end the source
-            return await self._fail(error, {})
+            return await self._fail(error)
         if self._poll_seconds is None or not memory.failures or memory.due_at is None:
             return 0
         # A restart is no reason to bother a server that is in trouble. If the clock was set back meanwhile, this
@@ -94,29 +101,40 @@ class Runner:
 
     async def read(self) -> float:
         """Publish one poll, or pushed batches until an error. Returns the seconds until the next call. After `open`."""
-        source, problem = self._source, None
+        source, memory, problem = self._source, self.memory, None
         assert source is not None
-        marks: dict[str, str] = {}
+        assert memory is not None
+        began = time.monotonic()
         try:
             async with aclosing(source.batches()) as batches:
                 async for batch in batches:
                     await self._publish(source, batch)
-                    marks |= batch.marks
+                    memory.note(batch.marks)
                     await source.acknowledge(batch)
                     problem = batch.problem or problem
                     if self._poll_seconds is None:
-                        await self._note_working(marks, problem)
-                        marks, problem = {}, None
+                        await self._note_working(batch, time.monotonic() - began)
                     await asyncio.sleep(0)  # a source that never waits must not hold up the service
         except (Exception, asyncio.CancelledError) as error:
             # Client libraries cancel their own futures when a connection is lost.
-            if (task := asyncio.current_task()) is not None and task.cancelling():
+            if self._is_stopping:
                 raise asyncio.CancelledError from error
-            return await self._fail(error, marks)
+            return await self._fail(error)
         if self._poll_seconds is None:
-            return await self._fail(SourceError("the connection has ended"), marks)
-        await self._report(marks, problem, timedelta(seconds=self._poll_seconds), is_partial=True)
+            return await self._fail(SourceError("the connection has ended"))
+        await self._report(problem, timedelta(seconds=self._poll_seconds), is_partial=True)
         return self._poll_seconds
+
+    async def _read_in_task(self) -> float:
+        """A source may cancel the task that it runs in, as its `TaskGroup` does. That must not look like a shutdown."""
+        reading = asyncio.create_task(self.read())
+        try:
+            return await asyncio.shield(reading)
+        finally:
+            if not reading.done():
+                self._is_stopping = True
+                reading.cancel()
+                await asyncio.wait([reading], timeout=_CLOSE_SECONDS)
 
     async def _publish(self, source: Source, batch: Batch) -> None:
         """While the service is busy, the batch waits, and the source is asked for nothing more."""
@@ -136,13 +154,15 @@ class Runner:
         if source.duplicates_advice is not None:
             self.health.note_duplicates(duplicates, source.duplicates_advice)
 
-    async def _note_working(self, marks: dict[str, str], problem: str | None) -> None:
-        if marks or problem or self.health.is_disconnected or time.monotonic() >= self._report_at:
+    async def _note_working(self, batch: Batch, connected_seconds: float) -> None:
+        if self.health.failures and not batch.messages and connected_seconds < _RECOVERY_SECONDS:
+            return
+        if batch.marks or batch.problem or self.health.is_disconnected or time.monotonic() >= self._report_at:
             self._report_at = time.monotonic() + _REPORT_SECONDS
-            await self._report(self._present() | marks, problem, _NEXT_REPORT, is_partial=True)
+            await self._report(batch.problem, _NEXT_REPORT, is_partial=True)
 
-    async def _fail(self, error: BaseException, marks: dict[str, str]) -> float:
-        """Report an error, and keep the marks of what was committed before it. Returns the backoff."""
+    async def _fail(self, error: BaseException) -> float:
+        """Report an error; returns the backoff."""
         source, memory = self._source, self.memory
         reason = None if source is None else source.explain(error)
         if reason is None and not self.health.failures:
@@ -153,26 +173,24 @@ class Runner:
         backoff = default if source is None else source.backoff or default
         asked = error.retry_after if isinstance(error, SourceError) else None
         wait = asked or timedelta(seconds=backoff.seconds(failures + 1))
-        reason = reason or f"{type(error).__name__}: {getattr(error, 'orig', error)}"
-        await self._report(self._present() | marks, reason, wait, is_partial=False)
+        # The text of an unexpected error may hold a secret.
+        detail = getattr(error, "orig", error) if isinstance(error, DATABASE_ERRORS) else "the log has the details"
+        await self._report(reason or f"{type(error).__name__}: {detail}", wait, is_partial=False)
         return wait.total_seconds()
 
-    def _present(self) -> dict[str, str]:
-        return {} if self.memory is None else self.memory.present
-
-    async def _report(self, marks: dict[str, str], error: str | None, wait: timedelta, *, is_partial: bool) -> None:
+    async def _report(self, error: str | None, wait: timedelta, *, is_partial: bool) -> None:
         error = error and printable(error)
         self.health.note(error, is_partial=is_partial)
         try:
             if self.memory is not None:
                 async with self._workers:
-                    await asyncio.to_thread(self.memory.keep, marks, error, wait, is_partial=is_partial)
+                    await asyncio.to_thread(self.memory.keep, error, wait, is_partial=is_partial)
         except Exception as failure:  # noqa: BLE001  the store may be what failed
             _logger.warning("the state of %s cannot be saved: %s", self.health.name, getattr(failure, "orig", failure))
 
     async def _close(self) -> None:
         try:
             if self._source is not None:
-                await self._source.close()
+                await asyncio.wait_for(self._source.close(), _CLOSE_SECONDS)
         except Exception:
             _logger.exception("closing %s failed", self.health.name)

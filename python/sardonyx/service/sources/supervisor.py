@@ -10,8 +10,9 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from sardonyx.service.clock import Clock
+from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
-from sardonyx.service.settings import ServiceSettings, SourceSettings
+from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -35,7 +36,7 @@ class Supervisor:
         self.runners: list[Runner] = []
         """Those of the settings. Others, such as the link to a site, are added before `run`."""
         self._is_running = False
-        self._workers: dict[type, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
+        self._workers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
         for stream, each in settings.streams.items():
             counts: Counter[str] = Counter()
             for source in each.sources:
@@ -46,7 +47,7 @@ class Supervisor:
 
     def add(self, name: str, stream: str, source: SourceSettings) -> Runner:
         """Make the runner of a source, whose state the store keeps under `name`."""
-        workers = None if source.poll_seconds is None else self._workers[type(source)]
+        workers = None if source.poll_seconds is None else self._workers[source.connector]
         runner = Runner(self.shared, name, stream, source.source, source.peer, source.poll_seconds, workers)
         self.runners.append(runner)
         return runner
@@ -54,9 +55,12 @@ class Supervisor:
     async def run(self) -> None:
         """Follow all sources until this is cancelled."""
         self._is_running = True
-        async with aclosing(self.shared), asyncio.TaskGroup() as tasks:
-            for runner in self.runners:
-                tasks.create_task(runner.run())
+        try:
+            async with aclosing(self.shared), asyncio.TaskGroup() as tasks:
+                for runner in self.runners:
+                    tasks.create_task(runner.run())
+        except Exception:
+            _logger.exception("sources ended, and are not read until the service is restarted")
 
     @property
     def disconnected(self) -> list[Runner]:

@@ -125,14 +125,13 @@ class FeedSource(Source):
         """Links that sent `Retry-After`."""
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
-        """Poll once. The last batch has the marks of what is published, and what went wrong with the rest."""
+        """Poll once. The last batches have the marks of what is published, and what went wrong with the rest."""
         self.delay_seconds, memory = 0, self._memory
         conditions = {"If-None-Match": memory.etag, "If-Modified-Since": memory.last_modified}
         try:
             url = split_credentials(self._url)[0]
             response = await self._fetcher.get(url, {name: value for name, value in conditions.items() if value})
             if response is None:
-                yield Batch(marks=memory.present)
                 return
             contents, known = await self._work(self._parse, response)
         except FetchError as failure:
@@ -180,6 +179,7 @@ class FeedSource(Source):
             yield Batch([Message(document.payload, name, since=int(number or 0))], policy=FILES)
             mark = f"{now} {await self._work(self._intake.last_number)}"
         yield Batch(marks={name: mark})
+        self._memory.retain({name})
 
     async def _parts(self, contents: Contents, published: set[str], url: str) -> AsyncGenerator[Batch, None]:
         """The unknown entries and documents, without those that an earlier release has `published`.
@@ -202,7 +202,9 @@ class FeedSource(Source):
         contents.errors += failed.values()
         if published.isdisjoint(contents.entries):  # otherwise an earlier release had other fingerprints for them
             self._losses.check_overlap(self._memory.present, contents.entries)
-        yield Batch(marks={key: _PUBLISHED for key in (*contents.documents, *contents.entries) if key not in failed})
+        marks = {key: _PUBLISHED for key in (*contents.documents, *contents.entries) if key not in failed}
+        yield Batch(marks=marks)
+        self._memory.retain(marks)
 
     def _as_documents(self, entries: _Entries) -> list[Document]:
         return [self._intake.read_entry(entry, profile, self._name, self._stream) for entry, profile in entries]

@@ -53,7 +53,8 @@ class TopicSettings(SourceSettings, frozen=True):
             raise self._refusal(f"the setting kafka has no cluster {self.kafka!r}")
         for other, stream in service_settings.streams.items():
             # With shared offsets, one would continue after records that only the other has read.
-            if self.group and other != name and self in stream.sources:
+            shares = (each.name == self.name and getattr(each, "group", None) == self.group for each in stream.sources)
+            if self.group and other != name and any(shares):
                 raise self._refusal(f"the streams {name!r} and {other!r} need a group each")
 
     def source(self, context: Any) -> Source:
