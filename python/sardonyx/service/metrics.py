@@ -7,6 +7,7 @@ import threading
 from collections import Counter as Tally
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
@@ -50,9 +51,10 @@ class Metrics(Collector):
             registry=self.registry,
         )
         self._notifications = Counter("sardonyx_notifications", "Notifications created.", registry=self.registry)
-        self._attempts = Counter(
+        attempts = Counter(
             "sardonyx_delivery_attempts", "Delivery attempts, by outcome.", ["outcome"], registry=self.registry
         )
+        self._attempts = cache(attempts.labels)
         self._delivery = Histogram(
             "sardonyx_delivery_seconds", "Response time of endpoints.", buckets=_SECONDS, registry=self.registry
         )
@@ -107,7 +109,7 @@ class Metrics(Collector):
         outcome = (
             "arrived" if answer.is_taken else "no answer" if answer.status is None else f"{answer.status // 100}xx"
         )
-        self._attempts.labels(outcome).inc()
+        self._attempts(outcome).inc()
         self._delivery.observe(answer.duration.total_seconds())
 
     def text(self) -> bytes:

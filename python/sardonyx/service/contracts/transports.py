@@ -146,6 +146,11 @@ class Outcome:
     is_unsent: bool = False
     """Whether the message certainly never left. A confirmation request then counts against no limit."""
 
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the endpoint has the message now."""
+        return self.verdict == "accepted"
+
     def __str__(self) -> str:
         """Status and text, for logs and notices."""
         has_status = self.protocol and self.status is not None

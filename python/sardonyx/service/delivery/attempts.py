@@ -7,11 +7,11 @@ import inspect
 import logging
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import Any, get_args
+from typing import Any, cast, get_args
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.transports import Outcome, OutgoingMessage, Transport, Verdict
@@ -55,7 +55,7 @@ class Attempt:
         status = outcome.status
         if status is not None and not 0 <= (status := int(status)) < 2**31:
             raise ValueError(f"{status} is not a status")
-        if status is None and outcome.verdict == "accepted":
+        if status is None and outcome.is_accepted:
             status = 200
         if outcome.seconds is not None:
             started, seconds = started + timedelta(seconds=max(seconds - outcome.seconds, 0)), outcome.seconds
@@ -66,7 +66,7 @@ class Attempt:
     @property
     def is_taken(self) -> bool:
         """Whether the endpoint has the message now."""
-        return self.outcome.verdict == "accepted"
+        return self.outcome.is_accepted
 
     def __str__(self) -> str:
         """Status and text in one line."""
@@ -78,6 +78,7 @@ class Supervised:
 
     def __init__(self, name: str, transport: Transport, clock: Clock) -> None:
         self.name, self.transport, self._clock = name, transport, clock
+        self._has_own_timeout = transport.timeout_seconds is None and inspect.iscoroutinefunction(transport.send)
         self._threads = asyncio.Semaphore(_THREADS)
         self._unfinished: dict[str, asyncio.Future[Any]] = {}
         """By endpoint, a call that still runs although nobody waits for it. A further one could overtake it."""
@@ -87,8 +88,8 @@ class Supervised:
         """Send a message. An exception, an invalid result and a timeout all become a `retry`."""
         started, began, transport = self._clock.now(), time.monotonic(), self.transport
         try:
-            if transport.timeout_seconds is None and inspect.iscoroutinefunction(transport.send):
-                outcome = await transport.send(message)
+            if self._has_own_timeout:
+                outcome = await cast("Awaitable[Outcome]", transport.send(message))
             else:
                 outcome = await self._call(
                     message.endpoint.endpoint_id, transport.timeout_seconds, transport.send, message
@@ -104,8 +105,6 @@ class Supervised:
 
     async def close(self) -> None:
         """Let the transport disconnect; a failure is only logged."""
-        if type(self.transport).close is Transport.close:
-            return
         try:
             if isinstance(late := await self._call("", _CLOSE_SECONDS, self.transport.close), Outcome):
                 _log.warning("the channel %s was not closed: %s", self.name, late)

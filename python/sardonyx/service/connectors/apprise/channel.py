@@ -205,7 +205,7 @@ class Channel:
             reply = running.result()
         else:
             shipment.overdue = running
-            reply = Reply(None, f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
+            reply = Reply("retry", f"no response within {seconds:g} s (timeout_seconds)", seconds=seconds)
         return reply if reply.is_accepted else self._attributed(reply, shipment)
 
     def _attributed(self, reply: Reply, shipment: Shipment) -> Reply:
@@ -215,7 +215,7 @@ class Channel:
         shipment.failed_at = time.monotonic()
         shipment.failed_status = reply.status
         if reply.fault is Fault.RECIPIENT or (reply.fault is Fault.NOT_FOUND and fails_alone):
-            return replace(reply, fault=Fault.RECIPIENT)
+            return replace(reply, verdict="gone", fault=Fault.RECIPIENT)
         cause = "" if serves_others else f"{reply.status or ''} {reply.text}".strip()
         return replace(reply, is_channel_fault=self.takes_recipient and not fails_alone, cause=cause)
 
@@ -248,14 +248,14 @@ class Channel:
             async with asyncio.timeout(seconds if is_urgent else None):
                 await slots.acquire()
         except TimeoutError:
-            done.set_result(Reply(None, f"the channel was busy for {seconds:g} s", is_unsent=True))
+            done.set_result(Reply("retry", f"the channel was busy for {seconds:g} s", is_unsent=True))
             return done
         began = time.monotonic()
         self._throttle.delay(recipient, self._interval)  # the wait for a slot may have used up the interval
         try:
             threading.Thread(target=run, name=f"channel {self.name}", daemon=True).start()
         except RuntimeError as error:
-            finish(Reply(None, str(error), is_unsent=True))
+            finish(Reply("retry", str(error), is_unsent=True))
         return done
 
     def _send(
@@ -273,7 +273,7 @@ class Channel:
                 rendering = self._rendering(plugin)
                 if not rendering.fits(title, body):
                     reason = f"the message cannot be shortened to the channel's size of {rendering.size}"
-                    return Reply(None, f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
+                    return Reply("retry", f"{reason}; raise message_bytes, or shorten public_url", is_unsent=True)
                 if self.is_smtp:
                     plugin.headers.update(headers)
                 if plugin.notify(**rendering.arguments(title, body)):
@@ -290,7 +290,7 @@ class Channel:
         if refusals:  # not in the reply, which a tenant may read
             _log.warning("the channel %s sent a mail, but %s", self.name, self._redacted(refusals))
         wait = timedelta(seconds=min(seconds_until_reset(exchange.response), _LONGEST_INTERVAL))
-        return Reply(250 if self.is_smtp else 200, wait=wait)
+        return Reply("accepted", wait=wait, status=250 if self.is_smtp else 200)
 
     def _redacted(self, text: str) -> str:
         return one_line(redact(text, self._secrets))[:500]

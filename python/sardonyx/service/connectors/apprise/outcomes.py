@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from sardonyx.service.connectors.apprise.failures import Report
 from sardonyx.service.connectors.apprise.wire import Exchange
 from sardonyx.service.contracts.backoff import retry_after
+from sardonyx.service.contracts.transports import Outcome, Verdict
 from sardonyx.service.outgoing import REFUSES_CONTENT
 
 __all__ = ["Fault", "Reply", "failure_of", "seconds_until_reset"]
@@ -60,43 +61,32 @@ class Fault(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
-    """What Apprise and its service made of a message."""
+class Reply(Outcome):
+    """An outcome with its `fault`. It has no status without a response, or for an error in a response of status 200."""
 
-    status: int | None
-    """The SMTP or HTTP status; None without a response, and for an error in a response of status 200."""
-    text: str = ""
     fault: Fault = Fault.UNKNOWN
-    is_unsent: bool = False
-    """Whether it is certain that the message never left."""
-    seconds: float = 0
-    """How long it took, without the wait for a thread."""
-    wait: timedelta | None = None
-    """How long the service asks to wait before the next request."""
-    is_channel_fault: bool = False
-    """Whether all recipients of the channel may be failing alike."""
-    cause: str = ""
-    """For the operator's log, if the channel has served nobody since the message first failed."""
 
-    @property
-    def is_accepted(self) -> bool:
-        """Whether the service has the message."""
-        return self.status is not None and 200 <= self.status < 300
+
+def _failure(status: int | None, text: str, fault: Fault, **more: Any) -> Reply:
+    verdict: Verdict = "refused" if fault is Fault.CONTENT else "gone" if fault is Fault.RECIPIENT else "retry"
+    return Reply(verdict, text, status=status, fault=fault, **more)
 
 
 def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient: bool) -> Reply:
     """The reply of a failed attempt on the channel of some URL. Its text may hold secrets."""
     if (reply := report.smtp_reply()) is not None:
         is_unsent = isinstance(report.error, smtplib.SMTPConnectError | smtplib.SMTPAuthenticationError)
-        return Reply(*reply, _smtp_fault(report.error, *reply), is_unsent)
+        return _failure(*reply, _smtp_fault(report.error, *reply), is_unsent=is_unsent)
     if (response := exchange.response) is None:
         is_unsent = isinstance(report.error, ConnectionRefusedError | socket.gaierror)
-        return Reply(None, report.reason(), is_unsent=is_unsent)
+        return Reply("retry", report.reason(), is_unsent=is_unsent)
     status: int = response.status_code
     if response.is_redirect:
         target = urlsplit(response.headers["Location"])
         place = f"{target.scheme}://{target.hostname}" if target.hostname else "another path"
-        return Reply(status, f"a redirect to {place} would drop the message; correct the channel's url")
+        return _failure(
+            status, f"a redirect to {place} would drop the message; correct the channel's url", Fault.UNKNOWN
+        )
     fields = _json(response)
     reason = ": ".join(dict.fromkeys(_reasons(fields))) or _plain_reason(response)
     if response.ok:
@@ -111,8 +101,10 @@ def failure_of(report: Report, exchange: Exchange, url: str, *, takes_recipient:
     else:
         fault = Fault.NOT_FOUND if status == 404 else Fault.UNKNOWN
     if status < 300:
-        return Reply(None, f"the service refused: {reason}" if reason else report.reason(), fault)
-    return Reply(status, reason or response.reason or "", fault, status == 429, wait=_wait(response, fields))
+        return _failure(None, f"the service refused: {reason}" if reason else report.reason(), fault)
+    return _failure(
+        status, reason or response.reason or "", fault, is_unsent=status == 429, wait=_wait(response, fields)
+    )
 
 
 def _smtp_fault(error: BaseException | None, code: int, text: str) -> Fault:

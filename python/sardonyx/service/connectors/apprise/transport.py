@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel, Shipment, is_mail_address
 from sardonyx.service.connectors.apprise.items import item_of
 from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
-from sardonyx.service.connectors.apprise.outcomes import Fault, Reply
 from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.contracts.transports import (
     CONFIRMATION_DAYS,
@@ -21,7 +21,6 @@ from sardonyx.service.contracts.transports import (
     OutgoingMessage,
     Transport,
     TransportContext,
-    Verdict,
 )
 from sardonyx.service.delivery.text import inert
 
@@ -38,7 +37,6 @@ _FIXED = {
 _ANY_LAYOUT = Layout(1000, 100)
 _SHIPMENTS = 200
 """Failed messages of one endpoint whose attempts are remembered."""
-_VERDICTS: dict[Fault, Verdict] = {Fault.CONTENT: "refused", Fault.RECIPIENT: "gone"}
 
 
 class AppriseChannelSettings(AppriseSettings, frozen=True):
@@ -90,7 +88,7 @@ class AppriseTransport(Transport):
         channel, now = self._channel, self._context.clock.now()
         if wait := channel.holds.remaining(endpoint.recipient, now):
             reason = f"not sent, since the service asked to wait until {now + wait:%Y-%m-%d %H:%M:%S} UTC"
-            reply = Reply(None, reason, is_unsent=True, wait=wait, is_channel_fault=True)
+            reply = Outcome("retry", reason, wait, seconds=0, is_channel_fault=True, is_unsent=True)
         else:
             reply = await channel.send(endpoint.recipient, title, body, headers, is_urgent=is_urgent, shipment=shipment)
             channel.holds.note(endpoint.recipient, self._context.clock.now(), reply.wait)
@@ -98,11 +96,7 @@ class AppriseTransport(Transport):
             shipments[name] = shipment
             if len(shipments) > _SHIPMENTS:
                 del shipments[next(iter(shipments))]
-        return Outcome(
-            "accepted" if reply.is_accepted else _VERDICTS.get(reply.fault, "retry"), reply.text, reply.wait,
-            reply.status, "SMTP" if channel.is_smtp else "HTTP", count=count, seconds=reply.seconds, cause=reply.cause,
-            is_channel_fault=reply.is_channel_fault, is_unsent=reply.is_unsent,
-        )  # fmt: skip
+        return replace(reply, protocol="SMTP" if channel.is_smtp else "HTTP", count=count)
 
     def _unsubscribe_url(self, endpoint: Endpoint) -> str | None:
         token = endpoint.row.unsubscribe_token

@@ -106,30 +106,31 @@ class WebhookTransport(Transport):
         """Post a message when the limiter allows; the timeout starts then."""
         row, state = message.endpoint.row, message.endpoint.state
         if not state:
-            state.update(headers=json.loads(row.headers or "{}"), is_slow=row.attempts > 0)
+            headers = json.loads(row.headers or "{}")
+            # A receiver may quote what it refuses, also without a scheme such as Bearer.
+            hidden = [each for value in headers.values() for each in (value, *value.split()[-1:]) if each[3:]]
+            signers = [Webhook(key) for key in (row.secret, row.former_secret) if key]
+            state.update(headers=headers, hidden=hidden, signers=signers, is_slow=row.attempts > 0)
         async with self._limiter.slot(row.url, is_slow=state["is_slow"]):
             began = time.monotonic()
-            status, text, wait = await self._post(message, state["headers"])
+            status, text, wait = await self._post(message)
             seconds = time.monotonic() - began
         state["is_slow"] = status is None or seconds > _SLOW_SECONDS
-        # A receiver may quote what it refuses, also without a scheme such as Bearer.
-        hidden = [each for value in state["headers"].values() for each in (value, *value.split()[-1:]) if each[3:]]
-        return Outcome(_verdict(message, status), redact(text, hidden), wait, status, "HTTP", seconds=seconds)
+        text = redact(text, state["hidden"])
+        return Outcome(_verdict(message, status), text, wait, status, "HTTP", seconds=seconds)
 
-    async def _post(
-        self, message: OutgoingMessage, own_headers: dict[str, str]
-    ) -> tuple[int | None, str, timedelta | None]:
+    async def _post(self, message: OutgoingMessage) -> tuple[int | None, str, timedelta | None]:
         """The status, the start of the response or why there was none, and the wait that it asks for."""
-        row, moment, name, body = message.endpoint.row, self._clock.now(), _message_id(message), _body(message)
-        keys, expiry = [row.secret], row.former_secret_expires_at
-        if row.former_secret and (expiry is None or moment < expiry):
-            keys.append(row.former_secret)
+        row, state = message.endpoint.row, message.endpoint.state
+        moment, name, body = self._clock.now(), _message_id(message), _body(message)
+        expiry = row.former_secret_expires_at
+        signers = state["signers"] if expiry is None or moment < expiry else state["signers"][:1]
         headers = {
-            **own_headers,
+            **state["headers"],
             "Content-Type": "application/json",
             "webhook-id": name,
             "webhook-timestamp": str(int(moment.timestamp())),
-            "webhook-signature": " ".join(Webhook(key).sign(name, moment, body) for key in keys),
+            "webhook-signature": " ".join(each.sign(name, moment, body) for each in signers),
         }
         if self._client is None:
             self._client = outgoing.client(self._networks)
