@@ -53,7 +53,9 @@ def share_results(connection: sa.Connection, rows: list[Row], copies_bytes: int 
 
 def copies_of(rows: Collection[Row], copies_bytes: int | None) -> Copies:
     """The results that several rows have, if their copies together would exceed a size; otherwise nothing."""
-    if copies_bytes is None or sum(len(row[3] or "") for row in rows) * 4 <= copies_bytes:  # UTF-8 takes up to 4 bytes
+    if copies_bytes is None or len(rows) < 2:
+        return {}
+    if sum(len(row[3] or "") for row in rows) * 4 <= copies_bytes:  # UTF-8 takes up to 4 bytes
         return {}
     groups: Copies = {}
     for number, _, subscription_id, result, name in rows:

@@ -78,6 +78,8 @@ class Matches:
         self.earlier |= other.earlier
         self.ids.update(other.ids)
         self.results.update(other.results)
+        if not (other.notifications or other.letters or other.derived):
+            return
         for name in ("notifications", "letters", "derived"):
             if more := getattr(other, name):
                 own = getattr(self, name)

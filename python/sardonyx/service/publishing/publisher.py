@@ -38,6 +38,7 @@ from sardonyx.store.matching import Matches, Select
 from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.records import Published
+from sardonyx.store.scope import tenant_of
 from sardonyx.store.waiting import is_overtaken
 from sardonyx.system.serial_thread import SerialThread
 
@@ -205,7 +206,7 @@ class Publisher:
                     references = References(population.streams, Lookup(connection))
                     recipients = Recipients(references, population.areas, self._parts)
                     select = recipients.select
-                if quota is not None:
+                if quota is not None and any(map(tenant_of, {each.stream for each in documents})):
                     select = tenants.confined(select or _select_all)
                 policy = PublishPolicy(
                     quarantines=True,

@@ -97,13 +97,15 @@ class FairMatcher:
         while chunk := documents[start : start + self._chunk]:
             start += len(chunk)
             matches = self._match(chunk, self.shares)
-            if any(letter.kind == "cost_limit" for letter in matches.letters):
+            if matches.letters and any(letter.kind == "cost_limit" for letter in matches.letters):
                 self._chunk, self._calm = _SMALLEST_CHUNK, 0
                 self._settle(matches, chunk)
             else:
                 self._chunk, self._calm = min(2 * self._chunk, _LARGEST_CHUNK), self._calm + len(chunk)
                 if self._calm >= self._patience:
                     self._shares, self._calm = min(2 * self._shares, self._most_shares), 0
+            if len(chunk) == len(documents):
+                return matches
             found.extend(matches)
         return found
 

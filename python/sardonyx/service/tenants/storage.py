@@ -71,34 +71,35 @@ class StorageQuota:
         """Those of a document's notifications that are to be written, and dead letters for the others."""
         if self.suspended:
             rows = [row for row in rows if row[2] not in self.suspended or self._has_grace(row[2])]
-        by_prefix: dict[str, list[int]] = {}
-        is_notice = bool(stream) and stream == prefix_in(stream) + NOTICES
+        by_prefix: dict[str, dict[int, Row]] = {}
+        is_notice = stream is not None and stream.endswith(NOTICES) and stream == prefix_in(stream) + NOTICES
         for at, row in enumerate(rows):
             # A notice may have to tell of this very quota.
             is_free = row[2][0] != "@" or (is_notice and row[3] is None)
-            by_prefix.setdefault("" if is_free else prefix_in(row[2]), []).append(at)
-        free, admitted, letters = by_prefix.pop("", []), dict[int, Row](), list[DeadLetter]()
-        for prefix, places in by_prefix.items():
-            owner, own = self._tenants.owner_of(prefix), {at: rows[at] for at in places}
+            by_prefix.setdefault("" if is_free else prefix_in(row[2]), {})[at] = row
+        free = by_prefix.pop("", {})
+        admitted: dict[int, Row] = {}
+        letters: list[DeadLetter] = []
+        for prefix, own in by_prefix.items():
+            owner = self._tenants.owner_of(prefix)
             if owner.throttle is None:
-                free += places
-            elif self._is_small(own.values()) and self._take(owner.throttle, _total(own.values())):
+                free |= own
+            elif not copies_of(own.values(), self._own_copies_bytes) and self._take(
+                owner.throttle, _total(own.values())
+            ):
                 admitted |= own
             else:
                 exempt = self._exempt_of(connection, owner)
-                free += (at for at in places if rows[at][2] in exempt)
-                own = {at: row for at, row in own.items() if row[2] not in exempt}
-                admitted |= self._admit_some(connection, owner, own, letters)
-        shared = share_results(connection, [rows[at] for at in free], self._copies_bytes)
-        admitted.update(zip(free, shared, strict=True))
+                free |= {at: row for at, row in own.items() if row[2] in exempt}
+                charged = {at: row for at, row in own.items() if row[2] not in exempt}
+                admitted |= self._admit_some(connection, owner, charged, letters)
+        if free:
+            admitted.update(zip(free, share_results(connection, list(free.values()), self._copies_bytes), strict=True))
         return [admitted[at] for at in sorted(admitted)], letters
 
     def _has_grace(self, subscription_id: str) -> bool:
         self._after_suspension[prefix := prefix_in(subscription_id)] += 1
         return self._after_suspension[prefix] <= self._grace
-
-    def _is_small(self, rows: Collection[Row]) -> bool:
-        return not copies_of(rows, self._own_copies_bytes)
 
     def _admit_some(
         self, connection: Any, owner: Owner, rows: dict[int, Row], letters: list[DeadLetter]
@@ -169,5 +170,9 @@ class StorageQuota:
 
 
 def _total(rows: Collection[Row]) -> int:
-    results = Counter(row[3] for row in rows if row[3])
-    return sum(map(row_bytes, rows)) + sum(size_of(result) * count for result, count in results.items())
+    total, sizes = 0, {}
+    for row in rows:
+        if (result := row[3]) not in sizes:  # equal results are measured once
+            sizes[result] = size_of(result)
+        total += row_bytes(row) + sizes[result]
+    return total
