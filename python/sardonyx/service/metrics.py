@@ -14,6 +14,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from sardonyx.broker import Broker
+from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
 from sardonyx.store.db.failures import DATABASE_ERRORS
@@ -25,8 +26,8 @@ __all__ = ["Metrics"]
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 _UNCOUNTED = 100
 """Transactions, or documents of one transaction, that are counted without waiting for a scrape."""
-_Outcome = tuple[str | None, bool, str | None, int, str | None]
-"""Of a document: its stream, whether it is a duplicate, the kind of its refusal, its notifications, its warning."""
+_Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None]
+"""Of a document: its stream, whether it is a duplicate, its refusal, its notifications, its warning."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -72,10 +73,7 @@ class Metrics(Collector):
 
     def published(self, published: Iterable[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
-        rows = [
-            (each.stream, each.is_duplicate, each.refused and each.refused.kind, len(each.subscriptions), each.warning)
-            for each in published
-        ]
+        rows = [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning) for it in published]
         self._uncounted.append((rows, seconds))
         if len(self._uncounted) >= _UNCOUNTED or len(rows) >= _UNCOUNTED:
             self._count()
@@ -89,7 +87,7 @@ class Metrics(Collector):
                 self._publishing.observe(seconds)
                 for stream, is_duplicate, refusal, notified, warning in rows:
                     label = stream if stream in self._streams else "other"
-                    documents[label, "duplicate" if is_duplicate else refusal or "accepted"] += 1
+                    documents[label, "duplicate" if is_duplicate else refusal.kind if refusal else "accepted"] += 1
                     if not (is_duplicate or refusal):
                         notifications += notified
                         unrecognised[label] += warning is not None

@@ -222,7 +222,7 @@ def _write_batches(connection: sa.Connection, numbers: Sequence[int]) -> int:
 def flush_next(database: Database) -> bool:
     """Write about `MANY` queued notifications in one transaction; False if there are none."""
     with database.reading() as connection:
-        if connection.scalar(sa.select(_batch.number).limit(1)) is None:
+        if engines.execute(connection, "SELECT 1 FROM notification_batch LIMIT 1").fetchone() is None:
             return False
     with database.writing() as connection:
         flush(connection, MANY)

@@ -46,9 +46,11 @@ class SerialThread:
 
         def run() -> None:
             try:
-                outcome.set_result(work())
+                work()
             except BaseException as error:  # noqa: BLE001  the caller gets it
                 outcome.set_exception(error)
+            else:
+                outcome.set_result(None)
 
         self.post(run)
         outcome.result()

@@ -1,20 +1,12 @@
-"""Group commit and backpressure in front of the publish transaction.
-
-What comes while others are being written is the next group, and shares a transaction: so many publishers wait for one
-disk together, and one alone waits for nobody.
-"""
+"""`Publisher`: the publish transaction of the service, with group commit and backpressure in front of it."""
 
 from __future__ import annotations
 
 import asyncio
-import time
 from bisect import bisect_left
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import accumulate
-from typing import NamedTuple
 
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
@@ -40,6 +32,7 @@ from sardonyx.store.publishing import PublishPolicy, Transaction
 from sardonyx.store.records import Published
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.waiting import is_overtaken
+from sardonyx.system.group_commit import GroupCommit
 from sardonyx.system.serial_thread import SerialThread
 
 __all__ = ["BusyError", "OnCommit", "Publisher"]
@@ -47,22 +40,15 @@ __all__ = ["BusyError", "OnCommit", "Publisher"]
 OnCommit = Callable[[Sequence[Published], float], None]
 """Gets a committed group and the seconds that it took, on the event loop."""
 
-_GROUP_DOCUMENTS = 500
-_FEW_DOCUMENTS = 32
-_GROUP_BYTES = 32 * 1024 * 1024
+_Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None]
+"""The arguments of `Publisher.publish`."""
+
+_FEW_DOCUMENTS, _MANY_DOCUMENTS = 32, 500
 _WAITING_BYTES = 256 * 1024 * 1024
 _UNWRITTEN_SIZE = 2 * 1024 * 1024
 """With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
 _JOINED_BYTES = 1024 * 1024
 """Payloads that are converted together for tenants' joins."""
-
-
-class _Request(NamedTuple):
-    documents: Sequence[Document]
-    also: Mapping[str, Sequence[str]] | None
-    size: int
-    answer: asyncio.Future[list[Published]]
-    is_retry: bool = False
 
 
 class BusyError(Exception):
@@ -86,12 +72,9 @@ class Publisher:
         self._parts = PartSelector(population.find, tenants.budget, population.broker)
         self._caught_up = -1
         self._copies_bytes = result_copies_bytes
-        self._on_commit = on_commit
         self._thread = SerialThread("sardonyx-publishing")
-        self._waiting: deque[_Request] = deque()
-        self._waiting_bytes = 0
-        self._writing_for: asyncio.AbstractEventLoop | None = None
-        """The event loop that hands the thread one group after the other, until nothing waits."""
+        # After a lost connection, what was committed after all is a duplicate.
+        self._groups = GroupCommit(self._thread, self._write, on_commit, is_disconnect)
 
     def publish(
         self, documents: Sequence[Document], also: Mapping[str, Sequence[str]] | None = None
@@ -101,21 +84,10 @@ class Publisher:
         `also` names, by the id of a document, subscriptions that are notified whatever they ask for. Raises `BusyError`
         while too much waits.
         """
-        if self._waiting_bytes > _WAITING_BYTES:
-            raise BusyError(f"documents of {self._waiting_bytes:,} bytes wait to be written")
-        loop, size = asyncio.get_running_loop(), 0
-        for document in documents:
-            size += len(document.payload or b"")
-        answer = loop.create_future()
-        self._waiting.append(_Request(documents, also, size, answer))
-        self._waiting_bytes += size
-        if not self._is_writing():
-            self._writing_for = loop
-            loop.call_soon(self._write_next, loop)  # requests that came together share the first group
-        return answer
-
-    def _is_writing(self) -> bool:
-        return self._writing_for is not None and not self._writing_for.is_closed()
+        if (waiting := self._groups.waiting_bytes) > _WAITING_BYTES:
+            raise BusyError(f"documents of {waiting:,} bytes wait to be written")
+        size = sum(len(document.payload or b"") for document in documents)
+        return self._groups.submit((documents, also), len(documents), size)
 
     def between(self, work: Callable[[], None]) -> None:
         """Do something while nothing is published, and wait for it."""
@@ -123,8 +95,7 @@ class Publisher:
 
     async def close(self) -> None:
         """Wait until everything is written that was given."""
-        while self._is_writing():
-            await asyncio.to_thread(self.between, lambda: None)
+        await self._groups.drain()
         await asyncio.to_thread(self.between, self._joins.save)
         # Without the claim, its state may lack what the active service has published.
         if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
@@ -132,61 +103,13 @@ class Publisher:
                 await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
         self._thread.close()
 
-    def _write_next(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Hand the next group to the thread. A request that is retried makes a group of its own."""
-        if not self._waiting:
-            self._writing_for = None
-            return
-        group = [first := self._waiting.popleft()]
-        documents, size = len(first.documents), first.size
-        while self._waiting and not first.is_retry and documents < _GROUP_DOCUMENTS and size < _GROUP_BYTES:
-            group.append(request := self._waiting.popleft())
-            documents += len(request.documents)
-            size += request.size
-        self._waiting_bytes -= size
-        try:
-            self._thread.post(partial(self._write_for, loop, group))
-        except RuntimeError as error:  # closed
-            loop.call_soon(self._fail, loop, group, error)
-
-    def _write_for(self, loop: asyncio.AbstractEventLoop, group: list[_Request]) -> None:
-        started = time.perf_counter()
-        with suppress(RuntimeError):  # the loop is closed, so nobody waits for an answer
-            try:
-                published = self._write(group)
-            except BaseException as error:  # noqa: BLE001  whoever asked gets it
-                loop.call_soon_threadsafe(self._fail, loop, group, error)
-            else:
-                loop.call_soon_threadsafe(self._answer, loop, group, published, time.perf_counter() - started)
-
-    def _answer(
-        self, loop: asyncio.AbstractEventLoop, group: list[_Request], published: list[Published], seconds: float
-    ) -> None:
-        self._write_next(loop)
-        end = 0
-        for request in group:
-            start, end = end, end + len(request.documents)
-            if not request.answer.done():
-                request.answer.set_result(published[start:end])
-        self._on_commit(published, seconds)
-
-    def _fail(self, loop: asyncio.AbstractEventLoop, group: list[_Request], error: BaseException) -> None:
-        for request in reversed(group):
-            # One request must not fail the others. After a lost connection, what was committed is a duplicate.
-            if not request.is_retry and (len(group) > 1 or is_disconnect(error)):
-                self._waiting.appendleft(request._replace(is_retry=True))
-                self._waiting_bytes += request.size
-            elif not request.answer.done():
-                request.answer.set_exception(error)
-        self._write_next(loop)
-
     def _write(self, group: Sequence[_Request]) -> list[Published]:
         population, tenants, index = self._population, self._tenants, self._population.index
         documents: list[Document] = []
         also: dict[str, Sequence[str]] = {}
-        for request in group:
-            documents += request.documents
-            also |= request.also or {}
+        for own, further in group:
+            documents += own
+            also |= further or {}
         documents, batch = arrived(documents), None
         for document in documents:
             if isinstance(document, Incoming) or population.profile(document.stream) is not None:
@@ -257,7 +180,7 @@ class Publisher:
         matched at a time, and matching stops once the results that they really have are large.
         """
         shared, joined, join = Matches(), Matches(), None
-        documents = documents[:_GROUP_DOCUMENTS]
+        documents = documents[:_MANY_DOCUMENTS]
         if self._tenant_joins.is_used:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]

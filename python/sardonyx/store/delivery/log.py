@@ -9,6 +9,7 @@ from typing import Any
 import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
+from sardonyx.store.db import engines
 from sardonyx.store.prefixes import has_prefix, is_prefixed, prefix_of
 from sardonyx.store.reading.pages import NOTIFICATIONS, Page, read_page
 
@@ -70,7 +71,6 @@ def _between(after: int, up_to: int, limit: int, wanted: sa.ColumnElement[bool])
 
 def number_before(store: Store, since: datetime | None) -> int:
     """The number before the first notification made since a time; without one the last number."""
-    last = sa.select(sa.func.coalesce(sa.func.max(_notification.number), 0))
     with store.reading() as connection:
         found = None
         if since is not None:
@@ -80,4 +80,6 @@ def number_before(store: Store, since: datetime | None) -> int:
             found = connection.scalar(
                 sa.select(sa.func.min(_notification.number)).where(_notification.notified_at >= since)
             )
-        return int(connection.scalar(last) or 0) if found is None else int(found) - 1
+        if found is not None:
+            return int(found) - 1
+        return int(engines.execute(connection, "SELECT max(number) FROM notification").fetchone()[0] or 0)
