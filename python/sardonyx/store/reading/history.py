@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 import sqlalchemy as sa
@@ -51,8 +51,11 @@ def documents_after(store: Store, number: int, streams: Collection[str] | None) 
 def last_document(store: Store, before: datetime | None = None) -> int:
     """The number of the newest document, or of the newest that arrived `before` a time; 0 if there is none."""
     asked = sa.select(sa.func.max(_document.number))
+    if before is not None:
+        # SQLite compares text, in which the whole second of an older row is less than the same moment with a fraction.
+        asked = asked.where(_document.received_at <= before - timedelta(microseconds=1))
     with store.reading() as connection:
-        return int(connection.scalar(asked if before is None else asked.where(_document.received_at < before)) or 0)
+        return int(connection.scalar(asked) or 0)
 
 
 def first_arrival(store: Store, stream: str) -> datetime | None:
