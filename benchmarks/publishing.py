@@ -23,6 +23,8 @@ __all__ = ["run"]
 
 _BULK = 500
 _JOIN = "//Who->who[Date->a] FOLLOWED BY{a = b, 1 s} //never->never[id->b]"
+_ATOM = "<feed xmlns='http://www.w3.org/2005/Atom'><entry><content type='text/xml'>{}</content></entry></feed>"
+_LAKE = {"type": "Point", "coordinates": [9.2, 47.6]}
 
 
 class _Case(NamedTuple):
@@ -36,6 +38,8 @@ class _Case(NamedTuple):
     connections: int = 1
     setup: Mapping[str, dict[str, Any]] = {}
     """What is PUT below `/v1` first, and stays for the later cases."""
+    envelope: str | None = None
+    """What each document travels in; `{}` stands for the document."""
 
 
 _CASES = {
@@ -43,9 +47,18 @@ _CASES = {
     "VOEvent, stated ids": _Case("voevent", _BULK, 0.7, gives_ids=False),
     "CAP, given ids": _Case("cap", _BULK, 0.7),
     "CAP, stated ids": _Case("cap", _BULK, 0.7, gives_ids=False),
+    "CAP in Atom envelopes": _Case("cap", _BULK, 0.7, gives_ids=False, envelope=_ATOM),
     "VOEvent, no profile, singly": _Case("plain", 1, 0.5),
     "VOEvent, no profile, singly on 32 connections": _Case("plain", 1, connections=32),
     "CAP, given ids, singly": _Case("cap", 1),
+    "CAP, a subscriber with an area": _Case(
+        "cap",
+        _BULK,
+        0.7,
+        gives_ids=False,
+        notifications=2,
+        setup={"subscriptions/lake": {"query": "//cap:info", "stream": "cap", "area": _LAKE}},
+    ),
     "VOEvent, a tenant's transformation": _Case(
         "plain",
         _BULK,
@@ -73,6 +86,7 @@ async def _request(texts: Sequence[str], case: _Case, to: Installation) -> None:
     for _ in range(case.count):
         number = next(to.load.numbers)
         text = texts[number % len(texts)].replace("<identifier>", f"<identifier>{number}-")
+        text = case.envelope.format(text.rpartition("?>")[2]) if case.envelope else text
         given = {"document_id": str(number)} if case.gives_ids else {}
         rows.append({"payload": text.replace('ivorn="', f'ivorn="{number}-'), **given})
     path = f"/v1/streams/{case.stream}/documents"

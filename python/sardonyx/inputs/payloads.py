@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from itertools import groupby
+from itertools import groupby, repeat
+from operator import is_
 from typing import Any
 
 import pyarrow as pa
@@ -119,7 +120,7 @@ def arrivals_us(moments: Sequence[datetime | None], now: datetime) -> pa.Array |
     (1000000, [2000000, 1000000])
     """
     first = moments[0] if moments else None
-    if all(moment is first for moment in moments):
+    if all(map(is_, moments, repeat(first))):
         return to_microseconds(first or now)
     return pa.array([to_microseconds(moment or now) for moment in moments], pa.int64())
 
@@ -139,14 +140,16 @@ def many(
     if isinstance(documents, str | bytes | Document):
         raise TypeError("match_batch needs a sequence of documents; use match for a single one")
     items = list(documents)
-    if streams is None:
-        streams = [item.stream if isinstance(item, Document) else None for item in items]
-    elif len(streams) != len(items):
+    if streams is not None and len(streams) != len(items):
         raise ValueError(f"there are {len(items)} documents and {len(streams)} streams")
     _check_count(len(items), moments)
-    if any(own := [item.arrival if isinstance(item, Document) else None for item in items]):
-        moments = own if moments is None else [first or second for first, second in zip(own, moments, strict=True)]
-    payloads = [item.payload if isinstance(item, Document) else item for item in items]
+    payloads = items
+    if any(issubclass(each, Document) for each in set(map(type, items))):
+        rows = [(it.payload, it.stream, it.arrival) if isinstance(it, Document) else (it, None, None) for it in items]
+        payloads, own_streams, own = map(list, zip(*rows, strict=True))
+        streams = own_streams if streams is None else streams
+        if any(own):
+            moments = own if moments is None else [first or second for first, second in zip(own, moments, strict=True)]
     unreadable: dict[int, EncodingError] = {}
     parts: list[Part] = []
     start = 0
@@ -155,11 +158,10 @@ def many(
     is_uniform = len(kinds) == 1 and object not in kinds
     for kind, group in [(kinds.pop(), iter(payloads))] if is_uniform else groupby(payloads, key=_kind):
         run = list(group)
-        if kind is str:
+        if kind is str and not all(map(str.isascii, run)):
             for row, text in enumerate(run):
-                assert isinstance(text, str)
                 try:
-                    _ = text.isascii() or text.encode()
+                    text.encode()
                 except UnicodeEncodeError as error:
                     unreadable[start + row] = _not_unicode(error)
                     run[row] = None

@@ -69,9 +69,9 @@ def refusal(document: Document) -> DeadLetter | None:
     return None
 
 
-def arrived(documents: Sequence[Document]) -> list[Document]:
+def arrived(documents: Sequence[Document], now: datetime | None = None) -> list[Document]:
     """The documents, each with the arrival that it is matched and stored with: its own, or else now."""
-    now = datetime.now(UTC)
+    now = now or datetime.now(UTC)
     return [each if each.arrival is not None else _with_arrival(each, now) for each in documents]
 
 

@@ -71,8 +71,7 @@ class Lookup:
 
     def by_ids(self, stream: str | None, ids: Iterable[str]) -> dict[str, Found]:
         """Those of some document ids that a stream has."""
-        names = list(filter(is_storable, ids))
-        if len(names) > 1:  # most ids of new documents are free
+        if names := list(filter(is_storable, ids)):  # most ids that are asked for are free
             with self._connection() as connection:
                 known = _KNOWN_IDS[connection.dialect.name]
                 found = engines.execute(connection, known, stream or "", json.dumps(names, ensure_ascii=False))
@@ -89,14 +88,18 @@ class Lookup:
         aliased = self._read(_BY_ALIAS, stream, alias=_digest(sender, name), before=before)
         return list({each.number: each for each in (*direct, *aliased)}.values())
 
-    def add_aliases(self, aliases: Mapping[int, tuple[Sequence[StatedId], Sequence[StatedId]]]) -> None:
-        """Record, by number, the ids that documents state and those that they refer to."""
-        rows = [
-            (number, mark + _digest(*each))
-            for number, (stated, referenced) in aliases.items()
-            for mark, ids in (("", stated), (">", referenced))
-            for each in ids
-        ]
+    def add_aliases(self, documents: Iterable[tuple[Found, Sequence[StatedId], Sequence[StatedId]]]) -> None:
+        """Record the ids that documents state, and those that they refer to.
+
+        The id that a document is stored under needs no alias. An empty alias only marks the document as recorded, and
+        unlike a hash it changes no old page of the index.
+        """
+        rows = []
+        for (number, document), stated, referenced in documents:
+            for sender, name in stated:
+                rows.append((number, "" if name == document.document_id else _digest(sender, name)))
+            for sender, name in referenced:
+                rows.append((number, f">{_digest(sender, name)}"))
         if rows:
             with self._connection(writes=True) as connection:
                 engines.execute(connection, _ADD_ALIASES[connection.dialect.name], json.dumps(rows))

@@ -94,14 +94,15 @@ Matcher = Callable[[Sequence[Document]], Matches]
 class BrokerMatcher:
     """Matches with a broker, for one thread."""
 
-    def __init__(self, broker: Broker) -> None:
-        self._broker = broker
+    def __init__(self, broker: Broker, *, joins: bool = True) -> None:
+        """Without `joins`, the broker's joins get no documents."""
+        self._broker, self._joins = broker, joins
         self._careful_calls = 0
 
     def __call__(self, documents: Sequence[Document], shares: int = 1) -> Matches:
         """Match documents in the cheapest way, each with one of so many `shares` of the budget."""
         broker = self._broker
-        if broker.index.view().joins:
+        if self._joins and broker.index.view().joins:
             return Matches.of(broker.publish_many(documents, shares=shares))
         found = Matches()
         rest: list[Document] = []

@@ -442,9 +442,11 @@ impl Index {
 
     fn first_nodes(&self, py: Python<'_>, payload: Payload) -> PyResult<Vec<FirstNode>> {
         work(py, || {
-            let (snapshot, document) = (self.subscriptions.view().filters, self.parsers.parse(&payload, None)?);
-            let found = self.first_nodes.find(&snapshot, &document, self.cost_limit());
-            found.map_err(|failure| matching::failed(&snapshot, &failure))
+            let snapshot = self.subscriptions.view().filters;
+            self.parsers.ask(&payload, None, |document| {
+                let found = self.first_nodes.find(&snapshot, document, self.cost_limit());
+                found.map_err(|failure| matching::failed(&snapshot, &failure))
+            })
         })
     }
 

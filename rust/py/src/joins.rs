@@ -21,6 +21,7 @@ use arrow_schema::{ArrowError, DataType};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::index::bytes::Read;
 use sardonyx_core::join::Population;
@@ -429,7 +430,16 @@ pub(crate) fn outcome_dict<'py>(
     tables: [RecordBatch; 3],
     repetitions: u64,
 ) -> PyResult<Bound<'py, PyDict>> {
-    let dict = table_dict(py, ["notifications", "derived", "errors"], tables)?;
+    // Most calls find nothing, and exporting an empty table costs more than joining a document.
+    static EMPTY: [PyOnceLock<Py<PyAny>>; 3] = [const { PyOnceLock::new() }; 3];
+    let dict = PyDict::new(py);
+    for ((name, table), empty) in ["notifications", "derived", "errors"].into_iter().zip(tables).zip(&EMPTY) {
+        if table.num_rows() == 0 {
+            dict.set_item(name, empty.get_or_try_init(py, || table.to_pyarrow(py).map(Bound::unbind))?)?;
+        } else {
+            dict.set_item(name, table.to_pyarrow(py)?)?;
+        }
+    }
     dict.set_item("repetitions", repetitions)?;
     Ok(dict)
 }

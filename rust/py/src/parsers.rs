@@ -25,6 +25,21 @@ impl Parsers {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// As [`Self::parse`], for one question: a tree that the payload brings is not copied.
+    pub(crate) fn ask<T>(
+        &self,
+        payload: &Payload,
+        arrival: Option<i64>,
+        question: impl FnOnce(&Document) -> Result<T, Failed>,
+    ) -> Result<T, Failed> {
+        let Some(lent) = payload.parsed.as_ref().and_then(|parsed| parsed.lend(&self.limits)) else {
+            return question(&self.parse(payload, arrival)?);
+        };
+        let mut document = lent?;
+        document.set_now(crate::arrivals::or_clock(arrival));
+        question(&document)
+    }
+
     /// Reads a document; without an `arrival` it arrives now.
     pub(crate) fn parse(&self, payload: &Payload, arrival: Option<i64>) -> Result<Document, Failed> {
         let waiting = self.idle().pop();

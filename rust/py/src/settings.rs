@@ -121,7 +121,7 @@ pub(crate) fn schema((elements, sibling_order): GivenSchema) -> Arc<Schema> {
 #[derive(Debug)]
 pub(crate) struct Payload {
     given: Given,
-    parsed: Option<Arc<Parsed>>,
+    pub(crate) parsed: Option<Arc<Parsed>>,
 }
 
 #[derive(Debug)]

@@ -55,22 +55,21 @@ class Upload:
 
     async def start(self) -> Document | None:
         """Begin to receive. Returns the document of a small PUT with nothing to unpack; otherwise `read` follows."""
-        body = bytearray()
-        while self._has_more and len(body) <= LARGE_BYTES:
-            body += await self._receive()
-        self._start = start = bytes(body)
+        self._start = start = await self._receive()
         if _may_be_large(start) or not self._is_final(self._document_id, start):
             return None
         return self._decoded(start)
 
     async def _receive(self) -> bytes:
-        """The next chunk, without the cost of `Request.stream`'s asynchronous generator."""
-        message = await self._request.receive()
-        if message["type"] != "http.request":
-            raise ClientDisconnect
-        self._has_more = message.get("more_body", False)
-        chunk: bytes = message.get("body", b"")
-        return chunk
+        """The rest of the body, or just over `LARGE_BYTES` of it; cheaper than `Request.stream`'s generator."""
+        body = bytearray()
+        while self._has_more and len(body) <= LARGE_BYTES:
+            message = await self._request.receive()
+            if message["type"] != "http.request":
+                raise ClientDisconnect
+            self._has_more = message.get("more_body", False)
+            body += message.get("body", b"")
+        return bytes(body)
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[None]:
@@ -107,14 +106,14 @@ class Upload:
 
     def _split(self, body: bytes) -> None:
         is_packed = container_format(body[:HEAD_BYTES]) is not None
-        count = 0
+        count, reserve = 0, self._request.state.memory.add
         for payload in self._unpacked(body) if is_packed else [body]:
             for document in self._lines(payload) if self.is_lines else [self._decoded(payload)]:
                 found = self._contents(document)
                 count += len(found)
                 self._check_count(count)
                 if count > 1:
-                    self._request.state.memory.add(len(found) * _DOCUMENT_OVERHEAD_BYTES)
+                    reserve(len(found) * _DOCUMENT_OVERHEAD_BYTES)
                 self.items.append(found)
 
     def _check_count(self, count: int) -> None:
@@ -161,7 +160,8 @@ class Upload:
 
     def _lines(self, body: bytes) -> Iterator[Document]:
         settings = self._service.settings
-        self._check_count(lines.count_lines(body, settings.limits.request_documents))
+        if body.count(b"\n") >= settings.limits.request_documents:
+            self._check_count(lines.count_lines(body, settings.limits.request_documents))
         return lines.read_lines(body, self.stream, settings.broker.limits.document_bytes)
 
     def _decoded(self, payload: bytes) -> Document:

@@ -26,6 +26,8 @@ _NUMBER = re.compile(r"[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][-+]?\d+)?")
 _MINUS = str.maketrans("\N{MINUS SIGN}\N{EN DASH}", "--")
 _NOT_DECIMAL_DEGREES = re.compile(r"(?<![A-Za-z])[SW](?![A-Za-z])|\d['′:]", re.IGNORECASE)
 """A hemisphere in place of a sign, or minutes."""
+_PLAIN_PAIRS = re.compile(r"\s*+(?:-?[0-9]++\.[0-9]++,-?[0-9]++\.[0-9]++(?:\s++|\Z))++")
+"""Coordinates as nearly all documents write them."""
 _KM_OF_A_DEGREE = 111.195
 _DIGITS = 9
 """Digits of a degree; the last one is a tenth of a millimetre."""
@@ -149,6 +151,8 @@ def shape_of(text: str, remarks: list[str]) -> BaseGeometry | None:
 
 def _numbers(text: str, remarks: list[str]) -> list[float]:
     """The numbers of an area, without altitudes; none if pairing them up could give another place."""
+    if _PLAIN_PAIRS.fullmatch(text):
+        return list(map(float, text.replace(",", " ").split()))
     text = re.sub(r"\s*,\s*", ",", text.translate(_MINUS))
     tuples = [found for each in re.split(r"[\s;]+", text) if (found := _NUMBER.findall(each))]
     sizes = [len(each) for each in tuples]
@@ -213,7 +217,8 @@ def _ring(places: Sequence[float], latitudes: Sequence[float]) -> Polygon:
     if abs(places[-1] - places[0]) > 180:
         pole = math.copysign(90, sum(latitudes))
         corners += [(places[-1], pole), (places[0], pole)]
-    return Polygon(corners)
+    polygon: Polygon = shapely.polygons(corners)  # `Polygon` would convert each corner in Python
+    return polygon
 
 
 def _short_way(shape: BaseGeometry) -> BaseGeometry:

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
+from itertools import compress
 
 import numpy as np
 import shapely
@@ -81,14 +82,12 @@ def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | N
         spans = parts.setdefault(region.blocks, {})
         if region.span is not None:
             spans[position] = region.span
-    found = [
-        Part(
-            union([shape for block in blocks for shape in _shapes(block, geocodes, remarks)]),
-            tuple(spans.values()),
-            tuple(spans),
-        )
-        for blocks, spans in parts.items()
-    ]
+    found = []
+    for blocks, spans in parts.items():
+        shapes = [shape for block in blocks for shape in _shapes(block, geocodes, remarks)]
+        # The shapes of geocodes are shared between threads, so each document needs the copy that a union makes.
+        is_ready = len(shapes) == 1 and isinstance(shapes[0], shapely.Polygon) and not blocks[0].geocodes
+        found.append(Part(shapes[0] if is_ready else union(shapes), tuple(spans.values()), tuple(spans)))
     unresolved = next((each for each in remarks if _EVERYWHERE in each), None)
     return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS], unresolved)
 
@@ -253,11 +252,10 @@ class Areas:
         return [every if shape is None else touched(shape) for shape in shapes]
 
     def _intersecting(self, names: Iterable[str], shape: BaseGeometry) -> set[str]:
-        found = [(name, own) for name in names if (own := self.shapes.get(name)) is not None]
+        found = {name: own for name in names if (own := self.shapes.get(name)) is not None}
         if not found:
             return set()
-        hit = shapely.intersects(shape, np.array([own for _, own in found], dtype=object))
-        return {found[row][0] for row in np.flatnonzero(hit)}
+        return set(compress(found, shapely.intersects(shape, np.fromiter(found.values(), object, len(found))).tolist()))
 
 
 class _Tree:

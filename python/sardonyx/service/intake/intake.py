@@ -24,7 +24,6 @@ from sardonyx.settings import Limits
 from sardonyx.store import Store, sources
 from sardonyx.store.documents import LONGEST_NAME, is_storable, refusal
 from sardonyx.store.lookup import Lookup
-from sardonyx.store.reading.history import payload_of
 from sardonyx.store.reading.queries import Queries
 
 __all__ = ["Intake", "whole"]
@@ -176,8 +175,8 @@ class Intake:
         """Whether an envelope must stay whole: it is stored so already, or it is to be refused once for its id."""
         if not is_storable(name):
             return True
-        number = self._queries.document_number(stream, name)
-        return number is not None and payload_of(self._store, number) == as_bytes(envelope)
+        found = Lookup(self._store).by_ids(stream, [name]).get(name)
+        return found is not None and found.document.payload == as_bytes(envelope)
 
 
 def _name(message: Message) -> str:

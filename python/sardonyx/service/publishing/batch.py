@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 
 from sardonyx.model import Document
 from sardonyx.service.publishing.identity import Incoming, ProfileOf, causal_order, disambiguate, incoming
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
 from sardonyx.settings import Limits
-from sardonyx.store.documents import runs
+from sardonyx.store.documents import arrived, runs
 from sardonyx.store.lookup import Found
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import Transaction
@@ -25,7 +26,8 @@ class Batch:
     def __init__(self, documents: Sequence[Document], profile_of: ProfileOf, limits: Limits) -> None:
         """`limits` are the broker's, which then needs no parse of its own."""
         self._profile_of = profile_of
-        self._documents = [incoming(each, profile_of(each.stream), limits) for each in documents]
+        now = datetime.now(UTC)
+        self._documents = arrived([incoming(each, profile_of(each.stream), limits, now) for each in documents], now)
 
     def publish(
         self,
@@ -40,7 +42,7 @@ class Batch:
         published: list[Published] = []
         for run in _independent_runs(documents):
             results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
-            for position, each in enumerate(results):
+            for position, each in enumerate(results if recipients.undecided else ()):
                 if letters := recipients.undecided.get((each.stream, each.document_id)):
                     results[position] = replace(each, undecided=(*each.undecided, *letters))
             published += self._finish(run, results, references)
@@ -58,7 +60,8 @@ class Batch:
                 results[position] = replace(result, warning=profile.mismatch(document.payload or b""))
             if document.stream in followed and not result.is_duplicate:
                 new.append(Found(result.number, document))
-                references.warn_if_cut(document)
+                if document.facts.references or not document.facts.is_recognised:
+                    references.warn_if_cut(document)
         references.record(new)
         return results
 
@@ -69,7 +72,7 @@ def _independent_runs(documents: Sequence[Document]) -> Iterator[list[Document]]
     stated: set[str | None] = set()
     for position, document in enumerate(documents):
         if isinstance(document, Incoming) and document.facts is not None:
-            if any(name in stated for _, name, _ in document.facts.references):
+            if document.facts.references and any(name in stated for _, name, _ in document.facts.references):
                 yield from runs(documents[start:position])
                 start, stated = position, set()
             stated.add(document.facts.document_id)

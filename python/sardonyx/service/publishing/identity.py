@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from datetime import datetime
+from functools import cache
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import parsed
@@ -61,18 +61,30 @@ def facts_of(document: Document, profile: Profile | None) -> Facts | None:
 
 
 def _read_facts(payload: bytes | str | None, profile: Profile | None) -> Facts | None:
-    with suppress(DocumentError):
+    try:
         return None if profile is None or payload is None else profile.facts(payload, brief=True)
-    return None
+    except DocumentError:
+        return None
 
 
-def incoming(document: Document, profile: Profile | None, limits: Limits | None = None) -> Document:
-    """A document with its facts and its tree for a broker with these limits; unchanged without a profile."""
-    if profile is None or isinstance(document, Incoming):
+def incoming(
+    document: Document, profile: Profile | None, limits: Limits | None = None, now: datetime | None = None
+) -> Document:
+    """A document with its facts and its tree for a broker with these limits; unchanged without a profile.
+
+    If it has no arrival, it arrives `now`.
+    """
+    name, stream, arrival = document.document_id, document.stream, document.arrival or now
+    if isinstance(document, Incoming):
+        if arrival is document.arrival:
+            return document
+        # `replace` takes three times as long.
+        read = (document.facts, document.has_stated_id, document.envelope_matches, document.was_wrapped)
+        return Incoming(name, document.payload, stream, document.timestamp, *read, document.former_id, arrival=arrival)
+    if profile is None:
         return document
     payload = document.payload and parsed(document.payload, limits)
-    fields = (document.document_id, payload, document.stream, document.timestamp)
-    return Incoming(*fields, _read_facts(payload, profile), arrival=document.arrival)
+    return Incoming(name, payload, stream, document.timestamp, _read_facts(payload, profile), arrival=arrival)
 
 
 def fingerprint(payload: bytes | str) -> str:
@@ -97,55 +109,48 @@ def shortened(name: str) -> str:
 
 def disambiguate(documents: Sequence[Document], profile_of: ProfileOf, lookup: Lookup) -> list[Document]:
     """Give a longer id to each document whose stated id belongs to one of another sender or type."""
-    candidates = {
-        position: _candidates(each)
-        for position, each in enumerate(documents)
-        if isinstance(each, Incoming) and each.has_stated_id
-    }
     result = list(documents)
-    for stream in {documents[position].stream for position in candidates}:
-        positions = [position for position, each in enumerate(documents) if each.stream == stream]
-        stored = lookup.by_ids(stream, {name for position in positions for name in candidates.get(position, ())})
-        taken = {name: each.document for name, each in stored.items()}
-        for position in positions:
-            document = documents[position]
-            if position in candidates:
-                name = _unique_id(document, candidates[position], profile_of(stream), taken, lookup)
-                if name != document.document_id and isinstance(document, Incoming):
-                    result[position] = replace(document, document_id=name, has_stated_id=False)
-            taken.setdefault(result[position].document_id, document)
+    stating = {at: each for at, each in enumerate(documents) if isinstance(each, Incoming) and each.has_stated_id}
+    for stream in {each.stream for each in stating.values()}:
+        profile, own = profile_of(stream), {at: each for at, each in stating.items() if each.stream == stream}
+        names, longer = {each.former_id or each.document_id for each in own.values()}, {}
+        if profile is not None and (profile.document.sender or profile.document.qualifiers):
+            suffix = cache(fingerprint)  # a batch has few senders
+            longer = {at: f"{_stem(each.document_id)}~{suffix(_origin(each.facts))}" for at, each in own.items()}
+            names.update(longer.values(), (each.document_id for each in own.values()))
+        taken = {name: each.document for name, each in lookup.by_ids(stream, names).items()}
+        for at, document in enumerate(documents):
+            if (
+                at in own
+                and (name := _unique_id(own[at], longer.get(at), profile, taken, lookup)) != document.document_id
+            ):
+                result[at] = replace(own[at], document_id=name, has_stated_id=False)
+            if document.stream == stream:
+                taken.setdefault(result[at].document_id, document)
     return result
 
 
-class _Candidates(NamedTuple):
-    """The ids under which a document may be stored."""
-
-    stated: str
-    former: str
-    longer: str
-
-
-def _candidates(document: Incoming) -> _Candidates:
-    name = document.document_id
-    stem = name if len(name.encode()) <= LONGEST_NAME - 40 else fingerprint(name)
-    longer = f"{stem}~{fingerprint(_origin(document.facts))}"
-    return _Candidates(name, document.former_id or name, longer)
+def _stem(name: str) -> str:
+    return name if len(name.encode()) <= LONGEST_NAME - 40 else fingerprint(name)
 
 
 def _unique_id(
-    document: Document, ids: _Candidates, profile: Profile | None, taken: Mapping[str, Document], lookup: Lookup
+    document: Incoming, longer: str | None, profile: Profile | None, taken: Mapping[str, Document], lookup: Lookup
 ) -> str:
-    if ids.former in taken and taken[ids.former].payload == as_bytes(document.payload):
-        return ids.former
-    if profile is None or not (profile.document.sender or profile.document.qualifiers):
-        return ids.stated
-    if ids.longer in taken:
-        return ids.longer  # also when the holder of the short id has expired
-    holder = taken.get(ids.stated)
-    if holder is None or _origin(facts_of(holder, profile)) == _origin(facts_of(document, profile)):
-        return ids.stated
-    by_content = f"{ids.stated}#{fingerprint(as_bytes(document.payload))}"  # as sources name a reused id
-    return by_content if by_content in taken or lookup.by_ids(document.stream, [by_content]) else ids.longer
+    """There is no `longer` id if the profile knows neither senders nor types."""
+    stated = document.document_id
+    former = document.former_id or stated
+    if former in taken and taken[former].payload == as_bytes(document.payload):
+        return former
+    if longer is None:
+        return stated
+    if longer in taken:
+        return longer  # also when the holder of the short id has expired
+    holder = taken.get(stated)
+    if holder is None or _origin(facts_of(holder, profile)) == _origin(document.facts):
+        return stated
+    by_content = f"{stated}#{fingerprint(as_bytes(document.payload))}"  # as sources name a reused id
+    return by_content if by_content in taken or lookup.by_ids(document.stream, [by_content]) else longer
 
 
 def _origin(facts: Facts | None) -> str:

@@ -110,11 +110,13 @@ class Publisher:
         for own, further in group:
             documents += own
             also |= further or {}
-        documents, batch = arrived(documents), None
+        batch = None
         for document in documents:
             if isinstance(document, Incoming) or population.profile(document.stream) is not None:
                 batch = Batch(documents, population.profile, index.broker.settings.limits)
                 break
+        else:
+            documents = arrived(documents)
         quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
         version, broker = index.version, index.broker
         if version != self._caught_up and is_overtaken(self._store):

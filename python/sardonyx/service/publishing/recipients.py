@@ -85,7 +85,8 @@ class Recipients:
             matched = [*matched, *filter(self._find, sorted(document.envelope_matches.keys() - matched))]
         ids, letters = self._in_area(document, matched)
         if references.are_followed(document.stream):
-            document = incoming(document, references.streams.profile(document.stream))
+            if not isinstance(document, Incoming):
+                document = incoming(document, references.streams.profile(document.stream))
             stated, referenced = references.stated_ids(document)
             parents = references.of(document) if referenced else []
             for earlier in parents:
@@ -97,9 +98,10 @@ class Recipients:
             if ids:
                 self._unwritten[document.stream, document.document_id] = ids
                 self._selected[document.stream, document.document_id] = stated
-        notified = set(ids) if letters else set()
-        if letters := [each for each in letters if each.subscription_id not in notified]:
-            self.undecided[document.stream, document.document_id] = letters
+        if letters:
+            notified = set(ids)
+            if letters := [each for each in letters if each.subscription_id not in notified]:
+                self.undecided[document.stream, document.document_id] = letters
         return ids
 
     def _notified(self, found: Found) -> set[str]:

@@ -39,6 +39,8 @@ class Streams(NamedTuple):
     settings: ServiceSettings
     profile: ProfileOf
     geocodes: Mapping[str | None, Geocodes]
+    followed: frozenset[str]
+    """The streams in which references count."""
     warnings: Counter[tuple[str | None, str]]
     """By stream and topic, how often `warn` was called."""
 
@@ -50,6 +52,11 @@ class Streams(NamedTuple):
             settings,
             profile,
             {name: Geocodes(each.geocodes, each.geocode_properties) for name, each in streams if each.geocodes},
+            frozenset(
+                name
+                for name, each in streams
+                if each.follow_references and (own := profile(name)) and own.document.references
+            ),
             Counter(),
         )
 
@@ -78,7 +85,6 @@ class References:
 
     def __init__(self, streams: Streams, lookup: Lookup) -> None:
         self.streams, self.lookup = streams, lookup
-        self._followed: set[str | None] = set()
 
     @cached_property
     def _read_messages(self) -> Callable[[str | None, bytes | str], list[Facts]]:
@@ -134,7 +140,7 @@ class References:
 
     def record(self, documents: Iterable[Found]) -> None:
         """Index stored documents by the ids that they state and refer to."""
-        self.lookup.add_aliases({number: self.stated_ids(document) for number, document in documents})
+        self.lookup.add_aliases((found, *self.stated_ids(found.document)) for found in documents)
 
     def area(self, profile: Profile, document: Document, number: int | None = None) -> DocumentArea:
         """The area of a document, or that of the documents that it refers to. Raises `DocumentError`."""
@@ -161,11 +167,7 @@ class References:
 
     def are_followed(self, stream: str | None) -> bool:
         """Whether references count in a stream."""
-        if stream not in self._followed:
-            profile = self.streams.profile(stream)
-            if profile and profile.document.references and self.streams.settings.stream(stream).follow_references:
-                self._followed.add(stream)
-        return stream in self._followed
+        return (stream or "") in self.streams.followed
 
     def _facts(self, document: Document) -> Facts | None:
         return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None

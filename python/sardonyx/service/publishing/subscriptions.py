@@ -6,7 +6,6 @@ import logging
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import cache
 
 import pyarrow as pa
 
@@ -46,14 +45,11 @@ class LiveSubscriptions:
         self.with_lookups.refresh()
         self.broker.notification_ids = store.notification_ids
         self.store = store
-        self._settings = settings
         self._updating = threading.Lock()
         self._saved = self.index.version
-        self._profile = cache(Profile.load)
-        for stream in settings.streams.values():
-            if stream.profile is not None:
-                # A wrong name is told at the start.
-                self._profile(stream.profile)
+        self._profiles = {
+            name: Profile.load(it.profile) for name, it in settings.streams.items() if it.profile is not None
+        }
         self.streams = Streams.load(settings, self.profile)
 
     @property
@@ -68,8 +64,7 @@ class LiveSubscriptions:
 
     def profile(self, stream: str | None) -> Profile | None:
         """The format of a stream, if it has one."""
-        name = self._settings.stream(stream).profile
-        return None if name is None else self._profile(name)
+        return self._profiles.get(stream or "")
 
     def find(self, subscription_id: str) -> Subscription | None:
         """A subscription; None for one with a delay, which is not in memory. Look-ups in it are translated."""

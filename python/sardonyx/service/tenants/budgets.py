@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
@@ -65,7 +64,7 @@ class FairMatcher:
     ) -> None:
         self._broker, self._tenants, self._withhold = broker, tenants, withhold
         self._stored_id, self._counts = stored_id, counts
-        self._match = partial(Matches.of_batch, broker) if only_filters else BrokerMatcher(broker)
+        self._match = BrokerMatcher(broker, joins=not only_filters)
         self._shares = self._most_shares = 1
         self._chunk, self._generation, self._calm = _SMALLEST_CHUNK, -1, 0
         self._patience = _CALM_DOCUMENTS

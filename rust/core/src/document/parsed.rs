@@ -4,6 +4,7 @@
 //! exactly what parsing the document again would give, or nothing, and must then parse it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::error::DocumentError;
 use super::limits::Limits;
@@ -23,7 +24,8 @@ static KEPT_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// A document's tree, or the reason why it has none. All of them together are bounded in bytes.
 #[derive(Debug)]
 pub struct Parsed {
-    outcome: Result<Document, DocumentError>,
+    /// The tree is lent to one user at a time, because each sets its own [`Document::now`].
+    outcome: Result<Mutex<Document>, DocumentError>,
     /// The limits that the document was parsed with.
     limits: Limits,
     /// Its share of [`KEPT_BYTES`].
@@ -60,7 +62,7 @@ impl Parsed {
         let bytes = tree_bytes + size_of::<Parsed>();
         let more = |kept: usize| Some(kept + bytes).filter(|total| *total <= ALL_BYTES);
         KEPT_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok()?;
-        Some(Parsed { outcome: outcome(), limits: limits.clone(), bytes })
+        Some(Parsed { outcome: outcome().map(Mutex::new), limits: limits.clone(), bytes })
     }
 
     /// What all kept trees of this process take.
@@ -70,11 +72,19 @@ impl Parsed {
 
     /// What parsing the document with `limits` would give; `None` if only parsing can tell.
     ///
-    /// The tree is a copy, because each user sets its own [`Document::now`].
-    pub fn outcome(&self, limits: &Limits) -> Option<Result<Document, DocumentError>> {
+    /// Other users of this tree wait until it is given back.
+    pub fn lend(&self, limits: &Limits) -> Option<Result<MutexGuard<'_, Document>, DocumentError>> {
         let holds =
             if self.outcome.is_ok() { self.limits.strictest(limits) == self.limits } else { self.limits == *limits };
-        holds.then(|| self.outcome.clone())
+        holds.then(|| match &self.outcome {
+            Ok(tree) => Ok(tree.lock().unwrap_or_else(PoisonError::into_inner)),
+            Err(error) => Err(error.clone()),
+        })
+    }
+
+    /// As [`Self::lend`], with a copy of the tree.
+    pub fn outcome(&self, limits: &Limits) -> Option<Result<Document, DocumentError>> {
+        Some(self.lend(limits)?.map(|tree| tree.clone()))
     }
 
     /// The tree for the same characters in another encoding, which take `bytes` there; `None` if only parsing can tell.

@@ -41,14 +41,18 @@ pub fn process_documents<W, T: Send>(
                 break;
             }
             for (number, input) in documents.iter().enumerate().skip(start).take(CHUNK) {
-                let known = input.parsed.and_then(|parsed| parsed.outcome(limits));
-                let parsed = known.unwrap_or_else(|| parser.parse_content(input.content));
-                let outcome = parsed.map(|mut document| {
+                let mut answer = |document: &mut Document| {
                     document.set_now(input.now);
-                    let outcome = process(&mut own, &document, input.stream);
-                    parser.recycle(document);
-                    outcome
-                });
+                    process(&mut own, document, input.stream)
+                };
+                let outcome = match input.parsed.and_then(|parsed| parsed.lend(limits)) {
+                    Some(lent) => lent.map(|mut document| answer(&mut document)),
+                    None => parser.parse_content(input.content).map(|mut document| {
+                        let outcome = answer(&mut document);
+                        parser.recycle(document);
+                        outcome
+                    }),
+                };
                 done.push((number, outcome));
             }
         }

@@ -84,16 +84,17 @@ impl Index {
         matcher: Option<Matcher>,
         sharing: u64,
     ) -> Result<Answers, Failed> {
-        let document = self.parsers.parse(payload, arrival)?;
-        let matches =
-            matcher.map(|matcher| self.match_one(&view.filters, &document, stream, matcher, sharing)).transpose()?;
-        let mut answers = self.transform_one(&view.transformations, &document, stream, sharing)?;
-        for (segment, number) in matches.iter().flat_map(Matches::iter) {
-            let ids = view.filters.segments[segment as usize].segment.ids();
-            answers.ids.push((ids.get(number).to_owned(), None));
-        }
-        answers.ids.sort_unstable();
-        Ok(answers)
+        self.parsers.ask(payload, arrival, |document| {
+            let matches =
+                matcher.map(|matcher| self.match_one(&view.filters, document, stream, matcher, sharing)).transpose()?;
+            let mut answers = self.transform_one(&view.transformations, document, stream, sharing)?;
+            for (segment, number) in matches.iter().flat_map(Matches::iter) {
+                let ids = view.filters.segments[segment as usize].segment.ids();
+                answers.ids.push((ids.get(number).to_owned(), None));
+            }
+            answers.ids.sort_unstable();
+            Ok(answers)
+        })
     }
 
     /// The results of the transformations on one document.
