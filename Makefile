@@ -174,8 +174,14 @@ types: install ## strict types of the package, and the stub of the core against 
 # Tests that read ../shared are marked as ignored, so that a run without it reports them.
 WITH_DATA := $(SDX_TEST_STRICT)$(wildcard ../shared/data)
 
+CARGO_TEST = $(CARGO) test --locked --quiet $(1) $(if $(WITH_DATA),-- --include-ignored)
+
+# The unit tests compile the core a second time, and optimising it would take longer than it saves them.
 rust-test: ## the tests of the Rust core and of the XPush machine (the bindings are tested from Python)
-	$(call timed,$@) $(CARGO) test --package sardonyx-core --package sardonyx-xpush --locked --quiet $(if $(WITH_DATA),-- --include-ignored)
+	$(call timed,Rust unit tests) $(call CARGO_TEST,--package sardonyx-core --lib --config profile.dev.package.sardonyx-core.opt-level=0)
+	$(call timed,Rust integration tests) $(call CARGO_TEST,--package sardonyx-core --test '*')
+	$(call timed,Rust doctests) $(call CARGO_TEST,--package sardonyx-core --doc)
+	$(call timed,XPush tests) $(call CARGO_TEST,--package sardonyx-xpush)
 	$(if $(WITH_DATA),,@echo 'THE IGNORED RUST TESTS DID NOT RUN: ../shared is absent.')
 
 bench: $(VENV)/.measuring ## the benchmarks at a size that takes minutes

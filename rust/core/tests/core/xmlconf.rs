@@ -1,12 +1,10 @@
 //! The W3C XML conformance suite: what a non-validating, namespace-aware reader must accept and refuse.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use crate::support::shared;
 use sardonyx_core::document::{Document, DocumentErrorKind, Limits, NodeKind, canonical, parse};
-use support::shared;
 
 /// The catalogues, each beside the documents it names.
 const CATALOGUES: [&str; 8] = [

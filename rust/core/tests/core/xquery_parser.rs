@@ -1,8 +1,8 @@
 //! The parser of XQuery and `xpath3`: trees, cells, refusals, warnings, limits, the QT3 applications.
 #![allow(clippy::print_stdout)] // what the applications were refused for belongs in the test's output
 
-mod xpath_common;
-
+use crate::support::shared;
+use crate::xpath_common::read;
 use proptest::prelude::*;
 use sardonyx_core::transform::segment::{Compiling, Registration, Segment};
 use sardonyx_core::transform::warning;
@@ -17,7 +17,6 @@ use sardonyx_core::xquery::filter;
 use sardonyx_core::xquery::parser::{StaticContext, parse};
 use std::collections::BTreeMap;
 use std::thread;
-use xpath_common::{read, shared};
 
 const NAMESPACES: &[(&str, &str)] = &[("p", "urn:p")];
 

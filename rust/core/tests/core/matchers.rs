@@ -11,8 +11,7 @@ use sardonyx_core::matcher::{Inverted, Matches, Settings, naive};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use std::path::PathBuf;
 
-mod support;
-use support::shared;
+use crate::support::shared;
 
 fn segment<'a>(queries: impl IntoIterator<Item = (String, &'a str)>) -> Segment {
     let mut builder = SegmentBuilder::default();

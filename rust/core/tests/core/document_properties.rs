@@ -1,10 +1,8 @@
 //! Properties: what is written is read back, and no input makes the reader panic.
 
-mod support;
-
+use crate::support::{files, picture, shared};
 use proptest::prelude::*;
 use sardonyx_core::document::{Document, Limits, Splitter, TreeBuilder, canonical, parse, parse_str, serialize};
-use support::{files, picture, shared};
 
 /// A piece of content, from which a tree is built.
 #[derive(Clone, Debug)]

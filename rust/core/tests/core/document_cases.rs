@@ -1,10 +1,8 @@
 //! The cases distilled from public complaints, as far as they are about reading documents; and two small suites.
 
-mod support;
-
+use crate::support::{files, shared};
 use sardonyx_core::document::{DocumentErrorKind, Limits, parse};
 use serde_json::Value;
-use support::{files, shared};
 
 /// Kinds of cases whose expectations are about the document alone.
 const KINDS: [&str; 6] = ["encoding", "characters", "dtd", "security", "limits", "well-formedness"];

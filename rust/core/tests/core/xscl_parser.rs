@@ -1,7 +1,6 @@
 //! The parser of joins: normal form, refusals with their places, limits, hostile texts.
 
-mod xpath_common;
-
+use crate::xpath_common::{read, value_at};
 use proptest::prelude::*;
 use sardonyx_core::document::Document;
 use sardonyx_core::xpath::evaluate::{NodeRef, Value};
@@ -12,7 +11,6 @@ use sardonyx_core::xscl::ast::{Block, JoinQuery, Normal, Operand, OperatorKind, 
 use sardonyx_core::xscl::error::{XsclError, XsclErrorKind as Kind};
 use sardonyx_core::xscl::parser::parse;
 use std::fmt::Write as _;
-use xpath_common::{read, value_at};
 
 const NAMESPACES: &[(&str, &str)] = &[("p", "urn:p"), ("", "urn:d")];
 

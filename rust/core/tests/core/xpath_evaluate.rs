@@ -1,7 +1,6 @@
 //! The evaluator: axes, positions, comparisons, functions, costs.
 
-mod xpath_common;
-
+use crate::xpath_common::{names, read, string, value, value_at};
 use proptest::prelude::*;
 use sardonyx_core::document::Document;
 use sardonyx_core::xpath::ast::{Constant, ConstantRef};
@@ -9,7 +8,6 @@ use sardonyx_core::xpath::clauses::{Clause, explain_clauses};
 use sardonyx_core::xpath::evaluate::{EvaluateError, Evaluator, NodeRef, Value};
 use sardonyx_core::xpath::parser::{Parser, StaticContext};
 use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
-use xpath_common::{names, read, string, value, value_at};
 
 fn joined(document: &Document, text: &str) -> String {
     names(document, text).join(" ")

@@ -1,5 +1,4 @@
-//! What the XPath tests share: documents, one-off evaluation, the shared folder.
-#![allow(dead_code)] // each test binary uses a part
+//! What the XPath tests share: documents, one-off evaluation.
 
 use sardonyx_core::document::{self, Document, Limits};
 use sardonyx_core::xpath::ast::{Constant, ConstantRef};
@@ -10,11 +9,6 @@ use sardonyx_core::xpath::symbols::{DocumentSymbols, Symbols};
 
 /// No limit on costs.
 pub(crate) const UNLIMITED: u64 = u64::MAX;
-
-#[path = "../support/shared.rs"]
-mod shared;
-#[allow(unused_imports)]
-pub(crate) use shared::shared;
 
 /// Reads a document without tight limits.
 pub(crate) fn read(bytes: &[u8]) -> Document {

@@ -1,13 +1,12 @@
 //! The XPath 1.0 suites of Jaxen and libxml2, and the XPath cases distilled from complaints.
 #![allow(clippy::print_stdout)] // what was excluded, and why, belongs in the test's output
 
-mod xpath_common;
-
+use crate::support::shared;
+use crate::xpath_common::{name, read, value_at};
 use sardonyx_core::document::{Document, NodeKind};
 use sardonyx_core::xpath::evaluate::{NodeRef, Value};
 use sardonyx_core::xpath::parser::StaticContext;
 use std::fs;
-use xpath_common::{name, read, shared, value_at};
 
 /// Assertions of Jaxen's suite outside XPath 1.0, by what they contain.
 const JAXEN_EXCLUSIONS: &[(&str, &str)] = &[

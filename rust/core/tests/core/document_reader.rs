@@ -1,12 +1,10 @@
 //! Reading documents: the tree that comes out, and what is refused, case by case.
 
-mod support;
-
+use crate::support::{picture, read};
 use sardonyx_core::document::{
     DocumentErrorKind, Limits, Locator, NodeKind, Parser, Source, parse, parse_str, serialize,
 };
 use std::collections::HashSet;
-use support::{picture, read};
 
 fn tree(text: &str) -> String {
     picture(&read(text).unwrap_or_else(|error| panic!("{text}: {error}")))

@@ -1,7 +1,5 @@
 //! The parser: canonical forms, refusals, limits.
 
-mod xpath_common;
-
 use proptest::prelude::*;
 use sardonyx_core::xpath::ast::{Cell, Constant, ConstantRef};
 use sardonyx_core::xpath::display::query_text;
@@ -242,14 +240,14 @@ fn limits_are_errors_not_crashes() {
 #[test]
 fn the_deepest_expressions_fit_a_small_stack() {
     let worker = std::thread::Builder::new().stack_size(1 << 20).spawn(|| {
-        let document = xpath_common::read(b"<a><a><a/></a></a>");
+        let document = crate::xpath_common::read(b"<a><a><a/></a></a>");
         for text in [
             format!("{}a{}", "a[".repeat(190), "]".repeat(190)),
             format!("{}a{}", "not(".repeat(190), ")".repeat(190)),
             format!("{}1{}", "1 + (".repeat(150), ")".repeat(150)),
             format!("{}a{}", "a[1 = 1 + -count(".repeat(35), ")]".repeat(35)),
         ] {
-            xpath_common::value(&document, &text);
+            crate::xpath_common::value(&document, &text);
             canonical(&text);
         }
     });

@@ -1,11 +1,9 @@
 //! Cutting large files into record documents.
 
-mod support;
-
 use std::io::Read;
 
+use crate::support::picture;
 use sardonyx_core::document::{Doctype, Limits, Record, Splitter, SplitterErrorKind, parse};
-use support::picture;
 
 /// A source that gives few bytes at a time.
 struct Slow<'a>(&'a [u8], usize);

@@ -1,12 +1,11 @@
 //! What the tests of documents share.
-#![allow(dead_code)] // each test file is a crate of its own and uses a part
 
 use std::path::{Path, PathBuf};
 
 use sardonyx_core::document::{Document, DocumentError, Limits, NodeKind, parse_str};
 
+#[path = "../../support/shared.rs"] // the unit tests use it too
 mod shared;
-#[allow(unused_imports)]
 pub(crate) use shared::shared;
 
 /// All files below a folder whose names end in `ending`, sorted.

@@ -1,0 +1,19 @@
+//! The integration tests of the core. They form one program, since each program is compiled and linked by itself.
+
+mod document_cases;
+mod document_properties;
+mod document_reader;
+mod document_splitter;
+mod encodings;
+mod matchers;
+mod population;
+mod security;
+mod support;
+mod transform_strategies;
+mod xmlconf;
+mod xpath_common;
+mod xpath_evaluate;
+mod xpath_parser;
+mod xpath_suites;
+mod xquery_parser;
+mod xscl_parser;
