@@ -166,7 +166,7 @@ def connector_tables(base: Any, prefix: str) -> Iterator[str]:
     yield "One key selects the connector. Other packages can [add connectors](../guides/connectors.md).\n"
     for name in registry.names(base.entry_point_group):
         cls = registry.load(base.entry_point_group, name)
-        if cls.__module__.startswith("sardonyx.") and name != "webhook":  # webhooks are no channel of the settings
+        if cls.__module__.startswith("sardonyx."):
             yield f"With `{name}`:\n"
             yield from tables((cls, prefix))
 

@@ -14,6 +14,7 @@ from sardonyx.kafka.records import Record
 from sardonyx.kafka.writer import Writer
 from sardonyx.service import ServiceSettings
 from sardonyx.service.clock import Clock
+from sardonyx.service.connectors.webhook.transport import WebhookTransport
 from sardonyx.service.contracts.transports import Endpoint, OutgoingMessage
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.channels import Channels
@@ -36,7 +37,7 @@ def test_a_stalled_topic_holds_one_writer_and_keeps_its_order(monkeypatch: pytes
     others = [f"t{number}" for number in range(5)]
 
     async def deliver() -> None:
-        channels = Channels(settings, Clock())
+        channels = Channels(settings, Clock(), WebhookTransport)
         channels.context.identity = "id"
 
         def send(tenant: str, value: bytes) -> asyncio.Task[Attempt]:

@@ -149,6 +149,38 @@ def test_a_broken_transport_is_retried_and_stops_no_other_endpoint(opened, caplo
     assert caplog.text.count("the channel c could not send a message") == (fail is not hangs)
 
 
+async def fails_in_a_group():
+    async with asyncio.TaskGroup() as group:
+        group.create_task(raises())
+
+
+@pytest.mark.parametrize("fail", [cancels_itself, fails_in_a_group])
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_transport_without_a_timeout_or_behind_a_plain_method_is_retried(opened, fail, is_wrapped):
+    failures, taken = [cancels_itself, fail], []
+
+    async def send(message):
+        if failures:
+            await failures.pop()()
+        taken.extend(documents(message))
+        return ACCEPTED
+
+    async def close():
+        taken.append("closed")
+
+    async def run():
+        clock, options = SimulatedClock(), {"timeout_seconds": None, "close": lambda _: close()}
+        channel = {"scripted": (lambda message: send(message)) if is_wrapped else send, "options": options}
+        async with opened(clock, channels={"c": channel}) as service:
+            await subscribe(service, "e")
+            await publish(service, 0, 1)
+            await advance(clock, lambda: service.endpoint("e").waiting == 0)
+            assert [each.status for each in service.attempts("e")] == [200, None, None]
+
+    asyncio.run(run())
+    assert taken == ["d0", "closed"]
+
+
 def test_a_blocked_thread_is_not_overtaken_and_does_not_delay_the_stop(opened):
     released, calls = threading.Event(), []
 
@@ -211,7 +243,7 @@ def test_the_service_decides_who_may_use_a_channel(tmp_path):
         ({"scripted": 1, "port": "s3cret"}, "channels.c: port: it must be a valid integer"),
         ({"scripted": 1, "url": "s3cret"}, "url is not among its settings"),
         ({"missing": "s3cret"}, "installed are .*scripted"),
-        ({"webhook": {}}, "a webhook needs no channel"),
+        ({"webhook": {}}, "installed are url, kafka, scripted"),
     ],
 )
 def test_wrong_settings_are_refused_without_their_values(channel, said):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import threading
-from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any
+from functools import partial
 
 from aiohttp import AsyncResolver
 from aiohttp.abc import AbstractResolver, ResolveResult
+
+from sardonyx.system.threads import in_daemon_thread
 
 __all__ = ["Resolver"]
 
@@ -42,12 +42,12 @@ class Resolver(AbstractResolver):
             finally:
                 await fallback.close()
             await self._threads.acquire()
-        lookup = asyncio.wrap_future(_look_up(host, port, family))
-        lookup.add_done_callback(lambda _: self._threads.release())
-        # A cancelled request does not free the thread.
-        found = await asyncio.shield(lookup)
-        if isinstance(found, Exception):
-            raise found
+        lookup = partial(socket.getaddrinfo, host, port, family, socket.SOCK_STREAM)
+        try:
+            # A cancelled request does not free the thread.
+            found = await asyncio.shield(in_daemon_thread("sardonyx-dns", self._threads, lookup))
+        except RuntimeError as error:
+            raise OSError(str(error)) from None
         return [
             ResolveResult(
                 hostname=host, host=str(place[0]), port=port, family=kind, proto=protocol, flags=socket.AI_NUMERICHOST
@@ -57,20 +57,3 @@ class Resolver(AbstractResolver):
 
     async def close(self) -> None:
         """Nothing outlives a lookup."""
-
-
-def _look_up(host: str, port: int, family: socket.AddressFamily) -> Future[list[Any] | Exception]:
-    """On a daemon thread: a pool's threads would delay the exit of the process."""
-    future: Future[list[Any] | Exception] = Future()
-
-    def run() -> None:
-        try:
-            future.set_result(socket.getaddrinfo(host, port, family, socket.SOCK_STREAM))
-        except (OSError, ValueError) as error:
-            future.set_result(error)
-
-    try:
-        threading.Thread(target=run, name="sardonyx-dns", daemon=True).start()
-    except RuntimeError as error:
-        future.set_result(OSError(str(error)))
-    return future

@@ -22,9 +22,8 @@ _SOURCES = {
 }
 
 _TRANSPORTS = {
-    "url": "sardonyx.service.connectors.apprise.transport:AppriseChannelSettings",
+    "url": "sardonyx.service.connectors.apprise.settings:AppriseSettings",
     "kafka": "sardonyx.service.connectors.kafka.transport:KafkaChannelSettings",
-    "webhook": "sardonyx.service.connectors.webhook.transport:AllWebhooks",
 }
 
 _BUILT_IN = {"sardonyx.sources": _SOURCES, "sardonyx.transports": _TRANSPORTS}

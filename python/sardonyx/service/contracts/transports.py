@@ -185,7 +185,7 @@ class Transport(ABC):
     batch_bytes: int | None = 256 * 1024
     """The most JSON in a message of several notifications; None for no limit."""
     timeout_seconds: float | None = 60
-    """An attempt that takes longer is cancelled, and retried. None for an `async` method that has its own timeouts."""
+    """An attempt that takes longer is cancelled, and retried. None if `send` has timeouts of its own."""
     confirmations_per_day = 100
     """Unanswered confirmation requests of one tenant."""
 

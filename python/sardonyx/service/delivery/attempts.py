@@ -5,16 +5,15 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-import threading
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, cast, get_args
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.transports import Outcome, OutgoingMessage, Transport, Verdict
+from sardonyx.system.threads import in_daemon_thread
 
 __all__ = ["Attempt", "Supervised"]
 
@@ -76,9 +75,10 @@ class Attempt:
 class Supervised:
     """The transport of one channel, or of all webhooks. For one event loop."""
 
-    def __init__(self, name: str, transport: Transport, clock: Clock) -> None:
+    def __init__(self, name: str, transport: Transport, clock: Clock, *, is_inline: bool = False) -> None:
+        """`is_inline` saves a task for each message, for an `async` transport that is known to behave and to end."""
         self.name, self.transport, self._clock = name, transport, clock
-        self._has_own_timeout = transport.timeout_seconds is None and inspect.iscoroutinefunction(transport.send)
+        self._is_inline = is_inline
         self._threads = asyncio.Semaphore(_THREADS)
         self._unfinished: dict[str, asyncio.Future[Any]] = {}
         """By endpoint, a call that still runs although nobody waits for it. A further one could overtake it."""
@@ -88,7 +88,7 @@ class Supervised:
         """Send a message. An exception, an invalid result and a timeout all become a `retry`."""
         started, began, transport = self._clock.now(), time.monotonic(), self.transport
         try:
-            if self._has_own_timeout:
+            if self._is_inline:
                 outcome = await cast("Awaitable[Outcome]", transport.send(message))
             else:
                 outcome = await self._call(
@@ -118,13 +118,19 @@ class Supervised:
 
     async def _call(self, endpoint_id: str, seconds: float | None, work: Callable[..., Any], *arguments: Any) -> Any:
         """What `work` returns, or a `retry` after some seconds, even if `work` ignores its cancellation."""
-        running = None
+        running: asyncio.Future[Any] | None = None
         try:
             async with asyncio.timeout(seconds):
                 if earlier := self._unfinished.get(endpoint_id):
                     await asyncio.wait([earlier])
-                is_async = inspect.iscoroutinefunction(work)
-                running = asyncio.create_task(work(*arguments)) if is_async else await self._start(work, arguments)
+                if inspect.iscoroutinefunction(work):
+                    running = asyncio.create_task(work(*arguments))
+                else:
+                    await self._threads.acquire()
+                    running = in_daemon_thread(f"channel {self.name}", self._threads, work, *arguments)
+                    await asyncio.wait([running])
+                    if inspect.isawaitable(result := running.result()):
+                        running = asyncio.ensure_future(result)
                 await asyncio.wait([running])
         except TimeoutError:
             if running is None or not running.done():
@@ -147,27 +153,3 @@ class Supervised:
         running.add_done_callback(forget)
         if isinstance(running, asyncio.Task):
             running.cancel()
-
-    async def _start(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> asyncio.Future[Any]:
-        """Start `work` in a daemon thread. In asyncio's pool, a call that hangs would delay the store and the exit."""
-        await self._threads.acquire()
-        loop = asyncio.get_running_loop()
-        running = loop.create_future()
-        running.add_done_callback(lambda _: self._threads.release())
-
-        def run() -> None:
-            with suppress(RuntimeError):  # the loop is closed
-                try:
-                    result = work(*arguments)
-                except BaseException as error:  # noqa: BLE001  the caller gets it
-                    # A future cannot carry StopIteration, and SystemExit would end the service.
-                    is_plain = isinstance(error, Exception) and not isinstance(error, StopIteration)
-                    loop.call_soon_threadsafe(running.set_exception, error if is_plain else RuntimeError(repr(error)))
-                else:
-                    loop.call_soon_threadsafe(running.set_result, result)
-
-        try:
-            threading.Thread(target=run, name=f"channel {self.name}", daemon=True).start()
-        except RuntimeError as error:
-            running.set_exception(error)
-        return running

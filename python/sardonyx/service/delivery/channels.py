@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections.abc import Callable
 from typing import Any
 
 from sardonyx.errors import SettingsError
 from sardonyx.service.clock import Clock
-from sardonyx.service.contracts.transports import ChannelSettings, Endpoint, Outcome, OutgoingMessage, TransportContext
+from sardonyx.service.contracts.transports import Endpoint, Outcome, OutgoingMessage, Transport, TransportContext
 from sardonyx.service.delivery.attempts import Attempt, Supervised
 from sardonyx.service.settings import ServiceSettings
 
@@ -23,15 +24,18 @@ def may_receive(row: Any) -> bool:
 class Channels:
     """The channels that endpoints can name. Making it raises `SettingsError` and `MissingExtraError`."""
 
-    def __init__(self, settings: ServiceSettings, clock: Clock) -> None:
+    def __init__(
+        self, settings: ServiceSettings, clock: Clock, webhooks: Callable[[TransportContext], Transport]
+    ) -> None:
+        """`webhooks` makes the transport of the endpoints that have a URL instead of a channel."""
         self.context = TransportContext(settings, clock, _base_url(settings, settings.port))
         self.reserving = asyncio.Lock()
         """Held while a confirmation request is checked against the rate limits, and counted."""
-        self._webhooks = self._supervised("webhook", ChannelSettings.model_validate({"webhook": settings.webhooks}))
-        self._by_name = {name: (self._supervised(name, each), each.tenants) for name, each in settings.channels.items()}
-
-    def _supervised(self, name: str, settings: ChannelSettings) -> Supervised:
-        return Supervised(name, settings.transport(name, self.context), self.context.clock)
+        self._webhooks = Supervised("webhook", webhooks(self.context), clock, is_inline=True)
+        self._by_name = {
+            name: (Supervised(name, each.transport(name, self.context), clock), each.tenants)
+            for name, each in settings.channels.items()
+        }
 
     @property
     def base_url(self) -> str:

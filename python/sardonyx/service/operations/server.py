@@ -20,6 +20,7 @@ from sardonyx.service.api import shortcut
 from sardonyx.service.app import create_app
 from sardonyx.service.clock import Clock
 from sardonyx.service.connectors.kafka.cluster import clusters_of, site_of
+from sardonyx.service.connectors.webhook.transport import WebhookTransport
 from sardonyx.service.delivery.channels import Channels
 from sardonyx.service.operations.listener import Listener, address_of
 from sardonyx.service.operations.standby import stand_by
@@ -164,7 +165,7 @@ def _open(
             Profile.load(stream.profile)
     clusters_of(settings)
     site_of(settings)
-    Channels(settings, Clock())
+    Channels(settings, Clock(), WebhookTransport)
     settings.data.mkdir(mode=0o700, parents=True, exist_ok=True)
     if on_wait is not None:
         return stand_by(settings, listening, partial(on_wait, address_of(listening)))

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-import threading
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote
 from uuid import uuid4
@@ -23,9 +22,9 @@ from sardonyx.service.connectors.apprise.outcomes import Fault, Reply, failure_o
 from sardonyx.service.connectors.apprise.pacing import Holds, Throttle
 from sardonyx.service.connectors.apprise.rendering import Rendering
 from sardonyx.service.connectors.apprise.services import traits_of
-from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.delivery.text import one_line
 from sardonyx.system.redaction import redact
+from sardonyx.system.threads import in_daemon_thread
 
 __all__ = ["Channel", "Shipment", "is_mail_address"]
 
@@ -77,8 +76,8 @@ class Shipment:
 class Channel:
     """A configured channel. `check` and `layout` are thread-safe; `send` belongs to one event loop."""
 
-    def __init__(self, name: str, settings: AppriseSettings) -> None:
-        """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
+    def __init__(self, name: str, settings: Any) -> None:
+        """Takes `AppriseSettings`. Raises `SettingsError` for a URL that Apprise cannot use, or `MissingExtraError`."""
         try:
             import apprise
         except ModuleNotFoundError as error:
@@ -227,18 +226,13 @@ class Channel:
         loop, slots = asyncio.get_running_loop(), self._urgent_slots if is_urgent else self._slots
         done: asyncio.Future[Reply] = loop.create_future()
 
-        def finish(reply: Reply) -> None:
-            slots.release()
+        def finish(running: asyncio.Future[Reply]) -> None:
+            reply = Reply("retry", str(error), is_unsent=True) if (error := running.exception()) else running.result()
             if reply.is_accepted:
                 self._accepted_at = max(self._accepted_at, began)
                 self._throttle.delay(recipient, reply.wait.total_seconds() if reply.wait else 0)
                 reply = replace(reply, wait=None)
             done.set_result(replace(reply, text=self._redacted(reply.text), seconds=time.monotonic() - began))
-
-        def run() -> None:
-            reply = self._send(recipient, title, body, headers, shipment)
-            with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(finish, reply)
 
         if not is_urgent:
             await self._throttle.wait(recipient)
@@ -252,10 +246,8 @@ class Channel:
             return done
         began = time.monotonic()
         self._throttle.delay(recipient, self._interval)  # the wait for a slot may have used up the interval
-        try:
-            threading.Thread(target=run, name=f"channel {self.name}", daemon=True).start()
-        except RuntimeError as error:
-            finish(Reply("retry", str(error), is_unsent=True))
+        work = partial(self._send, recipient, title, body, headers, shipment)
+        in_daemon_thread(f"channel {self.name}", slots, work).add_done_callback(finish)
         return done
 
     def _send(

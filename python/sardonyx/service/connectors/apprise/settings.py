@@ -9,7 +9,9 @@ from urllib.parse import quote
 from pydantic import Field
 
 from sardonyx.errors import SettingsError
-from sardonyx.service.contracts.transports import ChannelSettings
+from sardonyx.service.connectors.apprise.channel import Channel
+from sardonyx.service.connectors.apprise.transport import AppriseTransport
+from sardonyx.service.contracts.transports import ChannelSettings, Transport, TransportContext
 
 __all__ = ["AppriseSettings"]
 
@@ -35,6 +37,10 @@ class AppriseSettings(ChannelSettings, frozen=True):
     )
     concurrency: int = Field(default=8, ge=1, le=256, description="Notification messages in flight, a thread each.")
     timeout_seconds: float = Field(default=60, gt=0, description="How long an attempt waits for the service.")
+
+    def transport(self, name: str, context: TransportContext) -> Transport:
+        """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
+        return AppriseTransport(Channel(name, self), context)
 
     def expanded_url(self) -> str:
         """The URL with its environment variables. Raises `SettingsError` for one that is not set."""

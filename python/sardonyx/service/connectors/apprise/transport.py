@@ -11,7 +11,6 @@ from sardonyx.errors import SettingsError
 from sardonyx.service.connectors.apprise.channel import Channel, Shipment, is_mail_address
 from sardonyx.service.connectors.apprise.items import item_of
 from sardonyx.service.connectors.apprise.messages import Item, Layout, compose
-from sardonyx.service.connectors.apprise.settings import AppriseSettings
 from sardonyx.service.contracts.transports import (
     CONFIRMATION_DAYS,
     Destination,
@@ -24,7 +23,7 @@ from sardonyx.service.contracts.transports import (
 )
 from sardonyx.service.delivery.text import inert
 
-__all__ = ["AppriseChannelSettings", "AppriseTransport"]
+__all__ = ["AppriseTransport"]
 
 _COMPOSING = 2
 """Messages composed at a time; thousands of workers would otherwise fill the thread pool that the database needs."""
@@ -37,14 +36,6 @@ _FIXED = {
 _ANY_LAYOUT = Layout(1000, 100)
 _SHIPMENTS = 200
 """Failed messages of one endpoint whose attempts are remembered."""
-
-
-class AppriseChannelSettings(AppriseSettings, frozen=True):
-    """What the key `url` of a channel selects."""
-
-    def transport(self, name: str, context: TransportContext) -> Transport:
-        """Raises `SettingsError` for a URL that Apprise cannot use, and `MissingExtraError`."""
-        return AppriseTransport(Channel(name, self), context)
 
 
 class AppriseTransport(Transport):

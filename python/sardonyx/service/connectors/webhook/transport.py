@@ -22,7 +22,6 @@ from sardonyx.service.connectors.webhook.headers import check_headers
 from sardonyx.service.connectors.webhook.limiter import Limiter
 from sardonyx.service.contracts.backoff import retry_after
 from sardonyx.service.contracts.transports import (
-    ChannelSettings,
     Destination,
     Outcome,
     OutgoingMessage,
@@ -35,7 +34,7 @@ from sardonyx.store.records import EndpointState
 from sardonyx.store.scope import prefix_in
 from sardonyx.system.redaction import redact
 
-__all__ = ["AllWebhooks", "WebhookTransport", "new_secret"]
+__all__ = ["WebhookTransport", "new_secret"]
 
 _ANSWER_BYTES = 2048
 _ANSWER_SECONDS = 15.0
@@ -53,26 +52,13 @@ def new_secret() -> str:
     return "whsec_" + base64.b64encode(secrets.token_bytes(24)).decode()
 
 
-class AllWebhooks(ChannelSettings, frozen=True):
-    """The channel of all endpoints that have a `url`. The service makes it from the setting `webhooks`."""
-
-    webhook: WebhookSettings
-
-    def check_in(self, name: str, service_settings: Any) -> None:  # noqa: ARG002
-        """Raise `SettingsError`: it has no place among the named channels."""
-        raise SettingsError(f"channels.{name}: a webhook needs no channel; give its endpoint a url")
-
-    def transport(self, name: str, context: TransportContext) -> Transport:  # noqa: ARG002
-        """The transport of all webhooks."""
-        return WebhookTransport(self.webhook, context)
-
-
 class WebhookTransport(Transport):
     """Posts each message to its endpoint's own URL."""
 
     timeout_seconds = None  # the wait for the limiter must not count
 
-    def __init__(self, settings: WebhookSettings, context: TransportContext) -> None:
+    def __init__(self, context: TransportContext) -> None:
+        settings: WebhookSettings = context.settings.webhooks
         self._settings, self._clock, self._networks = settings, context.clock, context.settings.allowed_networks
         self._limiter = Limiter(settings.concurrency)
         self._client: aiohttp.ClientSession | None = None
