@@ -209,21 +209,40 @@ def test_a_key_may_be_long(shop, opened):
     sql(shop, f"UPDATE customer SET id = '{key}' WHERE id = 'c1'")
     store = opened()
     store.register_many([("over", OVER), ("attribute", "/order[sx:lookup('credit', @by) = 500]")])
-    unrelated = f"<notes><customer><p>{'text ' * 5000}</p></customer></notes>"
+    unrelated = f"<notes><customer><p>{'text ' * 3000}</p></customer></notes>"
     payload = f"<order by='{key}'><customer>{key}</customer><total>600</total>{unrelated}</order>"
     assert published(store, Document("o", payload)) == (["o:attribute", "o:over"], {})
 
 
-def test_long_keys_that_repeat_each_other_are_undecided(opened):
+@pytest.mark.parametrize(
+    ("parts", "reason"),
+    [
+        (f"<part>{'x' * 16_000}</part>", None),
+        (f"<p:part xmlns:p='urn:a/b'><part>{'x' * 16_001}</part></p:part>", "more than 16,000 characters"),
+        (f"<other part='{'x' * 16_001}'/>", "more than 16,000 characters"),
+        (f"{'<part>' * 65}{'x' * 1001}{'</part>' * 65}", "more than 64 keys"),
+    ],
+    ids=["longest", "element", "attribute", "many"],
+)
+def test_long_keys_beyond_the_limits_leave_only_their_filter_undecided(opened, asked, parts, reason):
     store = opened()
-    store.register_many([("over", OVER), ("nested", "not(sx:lookup('tier', //part))")])
+    store.register_many([("over", OVER), ("long", "not(sx:lookup('credit', //part) or sx:lookup('credit', //@part))")])
+    notified, undecided = published(store, Document("o", order("o").payload.replace("<total>", f"{parts}<total>")))
+    if reason is None:
+        assert (notified, undecided) == (["o:long", "o:over"], {})
+    else:
+        assert (notified, list(undecided), asked) == (["o:over"], ["o:long"], [["c1"]])
+        assert reason in undecided["o:long"]
 
-    def nested(depth):
-        parts = f"{'<part>' * depth}{'x' * 1001}{'</part>' * depth}"
-        return Document(str(depth), order("o").payload.replace("<total>", f"{parts}<total>"))
 
-    assert published(store, nested(17)) == (["17:nested", "17:over"], {})
-    report = store.publish([nested(18)], store.broker())
-    assert [each.subscription_id for each in report] == ["over"]
-    (letter,) = report.dead_letters
-    assert (letter.subscription_id, "within more than 16 other keys" in letter.message) == ("nested", True)
+def test_the_long_keys_of_a_batch_are_bounded(opened, asked):
+    store = opened()
+    store.register_many([("over", OVER), ("long", "not(sx:lookup('credit', //part))")])
+    parts = ("".join(f"<part>{f'{n}-{at}':x<16000}</part>" for at in range(60)) for n in range(6))
+    documents = [
+        Document(str(n), order("o").payload.replace("<total>", f"{own}<total>")) for n, own in enumerate(parts)
+    ]
+    notified, undecided = published(store, *documents)
+    assert [name for name in notified if name.endswith("over")] == [f"{n}:over" for n in range(6)]
+    assert list(undecided) == ["4:long", "5:long"]
+    assert sum(map(len, asked[0])) <= 4 * 2**20

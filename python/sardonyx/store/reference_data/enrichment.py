@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from xml.sax.saxutils import quoteattr
@@ -14,11 +15,15 @@ from sardonyx.settings import Limits
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions.lookups import Use, label
 
-__all__ = ["Enrichment", "shown"]
+__all__ = ["LONG_KEY_CHARACTERS", "Enrichment", "shown"]
 
+LONG_KEY_CHARACTERS = 4 * 2**20
+"""What the long keys of all documents of one call may have together."""
 _LONG_KEY = 1000
-_MOST_AROUND = 16
-"""Elements with the name of a key around one of more than `_LONG_KEY` characters: each repeats its text as a key."""
+"""A key of more characters is long. Nested elements repeat their text, so long keys are measured first."""
+_LONGEST_KEY = 16_000
+_LONG_KEYS = 64
+"""So many long keys may one use have in a document."""
 _ADDED_CHARACTERS = 16 * 2**20
 """What one use may add to a document."""
 _SHORT_NAMES = 200
@@ -32,7 +37,11 @@ class Enrichment:
     Every node with the local name of a use counts as a key; the filter's own path then selects among their values.
     """
 
-    def __init__(self, document: Document, uses: Collection[Use], limits: Limits) -> None:
+    def __init__(
+        self, document: Document, uses: Collection[Use], limits: Limits, room: int = LONG_KEY_CHARACTERS
+    ) -> None:
+        self.room = room
+        """How many characters are left for long keys, also of further documents."""
         payload = document.payload or b""
         self._document = document
         self._text = payload if isinstance(payload, str) else _core.decode(payload)
@@ -50,23 +59,41 @@ class Enrichment:
             by_name: dict[str, list[Use]] = {}
             for use in (each for each in uses if each.is_attribute == is_attribute):
                 by_name.setdefault(use.local_name, []).append(use)
-            is_named = f"contains(' {' '.join(by_name)} ', concat(' ', local-name(), ' '))"
-            is_buried = f"string-length() > {_LONG_KEY} and ancestor::*[{is_named}][{_MOST_AROUND + 1}]"
-            path = f"//@*[{is_named}]" if is_attribute else f"//*[{is_named}][not({is_buried})]"
-            nodes = _selected(parsed, path, limits)
-            for node in nodes:
+            if len(self._text) > _LONG_KEY or "<!ENTITY" in self._text:
+                for name, reason in self._too_long(parsed, by_name, is_attribute, limits).items():
+                    self.failed |= dict.fromkeys(by_name.pop(name), reason)
+            for node in _selected(parsed, _named(by_name, is_attribute), limits):
                 self._note(node, by_name, is_attribute)
-            if not is_attribute and sum(len(node["value"]) > _LONG_KEY for node in nodes) > _MOST_AROUND:
-                texts = _selected(parsed, f"//*[{is_named}][{is_buried}]/descendant::text()[1]", limits)
-                names = {name for text in texts for name in re.split(r"[/\[:}]", text["path"])}
-                reason = f"a key of over {_LONG_KEY:,} characters lies within more than {_MOST_AROUND} other keys"
-                self.failed |= {use: reason for name in names for use in by_name.get(name, ())}
+                self.room -= len(node["value"]) if len(node["value"]) > _LONG_KEY else 0
+
+    def _too_long(
+        self, parsed: _core.Document, names: Collection[str], is_attribute: bool, limits: Limits
+    ) -> dict[str, str]:
+        """The names whose long keys are beyond the limits, each with the reason."""
+
+        def longer_than(characters: int) -> Counter[str]:
+            # An element's namespace node tells its path without its text. Attributes do not nest.
+            path = f"{_named(names, is_attribute)}[string-length() > {characters}]"
+            nodes = _selected(parsed, path if is_attribute else f"{path}/namespace::xml", limits)
+            return Counter(_local_name(node["path"].removesuffix("/namespace::xml")) for node in nodes)
+
+        counts, room, reasons = longer_than(_LONG_KEY), self.room, {}
+        beyond = longer_than(_LONGEST_KEY) if counts else counts
+        for name, count in reversed(counts.most_common()):
+            if name in beyond:
+                reasons[name] = f"a key {name!r} has more than {_LONGEST_KEY:,} characters"
+            elif count > _LONG_KEYS:
+                reasons[name] = f"more than {_LONG_KEYS} keys {name!r} have over {_LONG_KEY:,} characters"
+            elif count * _LONGEST_KEY > room:
+                reasons[name] = f"this batch has too many keys of over {_LONG_KEY:,} characters; publish fewer at once"
+            else:
+                room -= count * _LONGEST_KEY
+        return reasons
 
     def _note(self, node: _core.MatchedNode, uses: Mapping[str, list[Use]], is_attribute: bool) -> None:
         written = None if node["start"] is None else _NAME.match(self._text, node["start"])
         if written is None:
-            step = node["path"].rpartition("/")[2].partition("[")[0]
-            for use in uses[re.split("[@:}]", step)[-1]]:
+            for use in uses[_local_name(node["path"])]:
                 self.failed[use] = f"the key {node['path']} comes from an entity or the DTD"
             return
         at, stem = (node["end"] or 0, f"{written[1]}.") if is_attribute else (written.end(), "")
@@ -120,6 +147,16 @@ class Enrichment:
 def shown(key: str) -> str:
     """A key for a message: in quotes, and cut if it is long."""
     return repr(key if len(key) <= _LONG_KEY else f"{key[:_LONG_KEY]}…")
+
+
+def _named(names: Collection[str], is_attribute: bool) -> str:
+    """The path to all nodes with one of some local names."""
+    return f"//{'@' * is_attribute}*[contains(' {' '.join(names)} ', concat(' ', local-name(), ' '))]"
+
+
+def _local_name(path: str) -> str:
+    """That of the node at a path."""
+    return re.split("[@:}]", path.rpartition("/")[2].partition("[")[0])[-1]
 
 
 def _selected(document: _core.Document, path: str, limits: Limits) -> list[_core.MatchedNode]:

@@ -20,7 +20,7 @@ from sardonyx.notification_ids import NotificationIds
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.db.database import Turns
 from sardonyx.store.matching import Matcher, Matches
-from sardonyx.store.reference_data.enrichment import Enrichment
+from sardonyx.store.reference_data.enrichment import LONG_KEY_CHARACTERS, Enrichment
 from sardonyx.store.reference_data.lookups import Lookups, failure
 from sardonyx.store.reference_data.queries import Values
 from sardonyx.subscriptions import tabular
@@ -194,12 +194,14 @@ class LookupMatcher:
         """The documents that have candidates. Those that cannot be decided leave `candidates` for `letters`."""
         enrichments: dict[str, Enrichment] = {}
         keys: dict[str, set[str]] = {}
+        room = LONG_KEY_CHARACTERS
         for document in documents:
             groups = candidates.get(name := document.document_id, ())
             uses = {use for each in groups if each.needs.refusal is None for use in each.needs.uses}
             try:
                 if groups:
-                    enrichments[name] = Enrichment(document, uses, self.broker.settings.limits)
+                    enrichments[name] = Enrichment(document, uses, self.broker.settings.limits, room)
+                    room = enrichments[name].room
                     for lookup, key in enrichments[name].all_keys():
                         keys.setdefault(lookup, set()).add(key)
             except SardonyxError as error:
