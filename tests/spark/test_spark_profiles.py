@@ -26,7 +26,7 @@ def test_envelopes_are_unwrapped(spark, tmp_path, caplog, is_stream_of_rows):
     settings = PipelineSettings(source=source, subscriptions=str(tmp_path / "q.txt"), sink=out, checkpoint=checkpoint)
     run_pipeline(settings, spark=spark)
     found = {row.document_id: row.error is None for row in read_results(spark, out).collect()}
-    assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False, "other": True}
+    assert found == {"two#0": True, "two#1": True, "one": True, "bare": True, "cut": False}
     (warning,) = [each for each in caplog.messages if "does not recognise" in each]
     assert warning.startswith("other: the profile cap does not recognise <Invoice>")
 

@@ -43,7 +43,7 @@ class ColumnTask(Protocol):
         """Handle the batches of one task; gives as many values as documents, in their order."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class WrappedTask:
     """A task that runs inside a function, such as that of `logging_on_driver`."""
 
@@ -76,7 +76,8 @@ class MatchTask:
 
         def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
-            tables = index.match_batch(payloads, streams, routing=check and check.index, arrivals_us=arrivals)
+            routing = None if check is None else check.index
+            tables = index.match_batch(payloads, streams, routing=routing, arrivals_us=arrivals)
             matches, errors, *recognised = map(pa.record_batch, tables)
             if check is not None:
                 check.add(documents, recognised[0], errors)
