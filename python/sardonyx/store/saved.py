@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import threading
 import warnings
@@ -9,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
@@ -17,6 +19,7 @@ from sardonyx.settings import BrokerSettings
 from sardonyx.store.changes import load, read_areas, read_changes, read_in_force, read_with_lookups
 from sardonyx.store.store import Store
 from sardonyx.subscriptions.lookups import rows_with_lookups
+from sardonyx.subscriptions.tabular import FIELDS
 from sardonyx.system.folders import numbered
 from sardonyx.system.locations import local_path
 
@@ -87,7 +90,10 @@ class SavedIndex:
         return Broker(settings), 0
 
     def refresh(self) -> int:
-        """Apply what changed in the store; returns the version that the broker now has."""
+        """Apply what changed in the store; returns the version that the broker now has.
+
+        A join that was registered again with the same query, namespaces and stream keeps its state.
+        """
         with self._changing, self._store.reading() as connection, read_changes(connection, self.version) as changes:
             joins, has_new_joins = self.broker.index.view().joins, False
             if changes.unregistered:
@@ -95,13 +101,24 @@ class SavedIndex:
             if self._on_areas and (areas := read_areas(connection, self.version if self._has_areas else None)):
                 self._on_areas(areas)
                 self._has_areas = True
-            for table in changes.registered:
+            for table in map(self._without_unchanged_joins, changes.registered):
                 self.refused += load(self.broker, [self._without_skipped(table)])
                 has_new_joins |= "xscl" in table["language"].unique().to_pylist()
             if has_new_joins or joins != self.broker.index.view().joins:
                 self.joins_version = changes.version
             self.version = changes.version
         return self.version
+
+    def _without_unchanged_joins(self, table: pa.Table) -> pa.Table:
+        """Registering a join again would reset its state, though at most its endpoint or another option is new."""
+        rows = pc.indices_nonzero(pc.equal(table["language"], "xscl"))
+        unchanged = set()
+        for at, row in zip(rows.to_pylist(), table.select(FIELDS).take(rows).to_pylist(), strict=True):
+            if (known := self.broker.index.get(row.pop("subscription_id"))) is not None:
+                row["namespaces"] = json.loads(row["namespaces"] or "{}")
+                if row == {**known, "namespaces": known["namespaces"] or {}}:
+                    unchanged.add(at)
+        return table.filter([at not in unchanged for at in range(table.num_rows)]) if unchanged else table
 
     def _without_skipped(self, table: pa.Table) -> pa.Table:
         if not self._skips_lookups or not (rows := set(rows_with_lookups(table))):

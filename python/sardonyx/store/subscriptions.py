@@ -493,16 +493,16 @@ def _upsert(
     columns = (*FIELDS, *values)
     statement = insert(tables.subscription).from_select(columns, rows)
     replacing: dict[str, Any] = {name: statement.excluded[name] for name in columns if name != "subscription_id"}
-    # A join that is registered again keeps its state, and so its time, unless silence is measured from that time.
+    # A join that is registered again keeps its state, and so its time and what is known of its matches.
     continues = sa.and_(
         known.language == "xscl",
-        statement.excluded.expect_every_seconds.is_(None),
         *(known[name].is_not_distinct_from(statement.excluded[name]) for name in FIELDS),
     )
     if can_isolate := has_tenants(connection):
         replacing |= dict.fromkeys(("is_isolated", "suspended_at", "suspended_reason"))
         continues &= known.suspended_at.is_(None)
-    replacing["changed_at"] = sa.case((continues, known.changed_at), else_=statement.excluded.changed_at)
+    for name in ("changed_at", "match_count", *forgotten):
+        replacing[name] = sa.case((continues, known[name]), else_=statement.excluded[name])
     connection.execute(statement.on_conflict_do_update(index_elements=["subscription_id"], set_=replacing))
     if can_isolate and pc.any(pc.starts_with(table["subscription_id"], "@")).as_py():
         _isolate(connection, version)

@@ -33,7 +33,6 @@ _OWNED = (_subscription.subscription_id, _notification.subscription_id, tables.d
 class Registration(NamedTuple):
     """A join, or a subscription to a tenant's derived stream, with its stored ids."""
 
-    version: int
     subscription: Subscription
     is_suspended: bool
     changed_at: datetime
@@ -136,7 +135,7 @@ class Holdings:
 
     def _registrations(self, asked: sa.Select[Any]) -> list[Registration]:
         return [
-            Registration(row.version, as_subscription(row), row.suspended_at is not None, row.changed_at)
+            Registration(as_subscription(row), row.suspended_at is not None, row.changed_at)
             for row in sorted(self._rows(asked), key=lambda row: (row.version, row.number))
         ]
 

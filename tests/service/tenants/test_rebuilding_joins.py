@@ -130,6 +130,26 @@ def test_a_document_from_the_future_stays_refused(site, owner, monkeypatch):
     assert user.told("j") == ["s"]
 
 
+@for_each_owner
+@pytest.mark.parametrize("is_rebuilt", [False, True])
+def test_a_join_keeps_its_state_unless_its_query_changes(site, owner, is_rebuilt):
+    operator = site.start()
+    user = user_of(site, owner)
+    fields = {"language": "xscl", "stream": "shop", "namespaces": {"p": "urn:p", "a": "urn:a"}}
+    for name in ("option", "imported", "changed"):
+        user.subscribe(name, JOIN, **fields)
+    operator.publish("shop", "o", ORDER)
+    kept = user.subscribe("option", JOIN, expect_every_seconds=3600, **fields)
+    user.load([{"id": "imported", "query": JOIN, **fields}])
+    changed = user.subscribe("changed", JOIN.replace("1 h", "2 h"), **fields)
+    assert ["no longer join" in str(each.get("warnings")) for each in (kept, changed)] == [False, True]
+    if is_rebuilt:
+        lose_snapshots(site)
+        site.start()
+    operator.publish("shop", "s", SHIP)
+    assert [user.told(name) for name in ("option", "imported", "changed")] == [["s"], ["s"], []]
+
+
 def test_a_rebuild_keeps_to_the_quotas_and_streams_of_a_tenant(site):
     operator = site.start()
     acme = site.tenant("acme")

@@ -12,7 +12,7 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.joins.session import Arrived, sharing
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Subscription
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
 from sardonyx.store.matching import Matches
@@ -40,8 +40,8 @@ class JoinEngine:
         assert owner.scope.tenant is not None
         self.owner, self.tenant = owner, owner.scope.tenant
         self.broker = Broker(owner.budget())
-        self.versions: dict[str, int] = {}
-        """Its joins and the readers of its derived streams, with the version of each."""
+        self.subscriptions: dict[str, Subscription | None] = {}
+        """Its joins and the readers of its derived streams, by stored id; None for one that is withheld."""
         self.extents: dict[str, Extent] = {}
         self.patterns: dict[str, Pattern] = {}
         """By an id that has the tenant's prefix."""
@@ -52,25 +52,33 @@ class JoinEngine:
         self.state_bytes = self.broker._session.state.stats()["join_state_bytes"]
 
     def update(self, rows: Sequence[Registration], report: Callable[[DeadLetter], None]) -> bool:
-        """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused."""
-        versions = {each.subscription.subscription_id: each.version for each in rows}
-        if versions == self.versions:
+        """Hold exactly these subscriptions; returns whether that is a change. `report` gets those that are refused.
+
+        Joins that it holds already keep their state.
+        """
+        held = self.subscriptions
+        wanted: dict[str, Subscription | None] = {each.subscription.subscription_id: each.subscription for each in rows}
+        if wanted == held:
             return False
-        self.broker.unregister(name for name, version in self.versions.items() if versions.get(name) != version)
-        new = (row for version, row, *_ in rows if self.versions.get(row.subscription_id) != version)
+        self.broker.unregister(name for name, each in held.items() if each is None or wanted.get(name) != each)
+        new = (each.subscription for each in rows if not self.holds(each))
         shown = [replace(each, stream=each.stream and self.owner.scope.shown(each.stream)) for each in new]
         for letter in self.broker.register_many(shown, stored=True).refused:
             report(replace(letter, message=f"the subscription is not matched any more: {letter.message}"))
-        self.versions = versions
-        self.extents = {name: extent for name in versions if (extent := extent_of(self.broker, name))}
+        self.subscriptions = wanted
+        self.extents = {name: extent for name in wanted if (extent := extent_of(self.broker, name))}
         self.patterns = self._patterns(rows)
         return True
 
+    def holds(self, row: Registration) -> bool:
+        """Whether it has this subscription with the same query, namespaces and stream."""
+        return self.subscriptions.get(row.subscription.subscription_id) == row.subscription
+
     def withhold(self, subscription_id: str) -> None:
         """Remove a subscription ahead of the next `update`."""
-        if subscription_id in self.versions:
+        if subscription_id in self.subscriptions:
             self.broker.unregister(subscription_id)
-            self.versions = {**self.versions, subscription_id: -1}
+            self.subscriptions = {**self.subscriptions, subscription_id: None}
             self.extents = {name: each for name, each in self.extents.items() if name != subscription_id}
 
     def _patterns(self, rows: Sequence[Registration]) -> dict[str, Pattern]:

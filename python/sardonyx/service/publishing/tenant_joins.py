@@ -66,7 +66,7 @@ class TenantJoins(JoinMemory):
     @property
     def subscriptions(self) -> int:
         """How many subscriptions are matched here."""
-        return sum(len(each.versions) for each in list(self._engines.values()))
+        return sum(len(each.subscriptions) for each in list(self._engines.values()))
 
     def state_bytes(self, prefix: str | None = None) -> int:
         """The size of a tenant's state, or of all tenants', as last measured."""
@@ -114,10 +114,7 @@ class TenantJoins(JoinMemory):
         engine = former if former is not None and former.owner is owner else JoinEngine(owner)
         if former is not None and engine is not former:
             # The state moves to the new quotas with the joins that it belongs to.
-            engine.update(
-                [each for each in rows if former.versions.get(each.subscription.subscription_id) == each.version],
-                self._report,
-            )
+            engine.update(list(filter(former.holds, rows)), self._report)
             engine.broker._load_state(former.broker._dump_state())
         if engine.update(rows, self._report) or engine is not former:
             self._patterns.unregister(outdated)
