@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network
@@ -226,8 +227,14 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
         for name, channel in self.channels.items():
             channel.check_in(name, self)
         for name, stream in self.streams.items():
+            counts = Counter(source.name for source in stream.sources)
             for source in stream.sources:
                 source.check_in(name, self)
+                if source.equal_names == "refused" and counts[source.name] > 1:
+                    raise SettingsError(
+                        f"streams.{name}: two sources are named {source.name}, and would share their position; remove "
+                        "one, move it to another stream, or let the connector's property `name` tell them apart"
+                    )
         return self
 
     @property

@@ -38,7 +38,7 @@ _DOCUMENT_BYTES = 4096
 class FolderSettings(SourceSettings, frozen=True):
     """A folder that is polled."""
 
-    shares_state = True
+    equal_names = "shared"
 
     folder: Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))] = Field(
         description="A folder whose new files are documents."

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Literal, Protocol
 
 from sardonyx.errors import SardonyxError, SettingsError
-from sardonyx.inputs.feeds.links import public_url
+from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import MESSAGES, Message, Policy
@@ -106,13 +107,23 @@ class SourceSettings(ConnectorSettings, frozen=True):
     entry_point_group = "sardonyx.sources"
     peer: ClassVar[str] = "a source"
     """What `/readyz`, which anybody may read, calls the other side of a pushed source."""
-    shares_state: ClassVar[bool] = False
-    """Whether a stream's sources with one name share their state. Otherwise the later ones are numbered."""
+    equal_names: ClassVar[Literal["refused", "shared", "numbered"]] = "refused"
+    """What becomes of a stream's sources with one name. `shared` ones have the same marks. `numbered` ones get each
+    other's marks when the settings change, which is safe only if a mark says what the stream already has."""
 
     @property
     def name(self) -> str:
-        """What the store, the console and metrics call the source. It must stay the same, and hold no secret."""
-        return f"{self.connector}:{public_url(str(getattr(self, self.connector)))}"
+        """The key of the source's marks, and its name in the console and metrics. It must hold no secret.
+
+        By default it is the connector and the value of its key. A URL's password is left out, and its user, which may
+        be a token, is replaced by a hash. Override it if other fields also select what is read.
+        """
+        *scheme, address = str(getattr(self, self.connector)).split("://", 1)
+        url, credentials = split_credentials(f"any://{address}")
+        address = url.removeprefix("any://")
+        if user := (credentials or "").partition(":")[0]:
+            address = f"user-{hashlib.blake2b(user.encode(errors='replace'), digest_size=6).hexdigest()}@{address}"
+        return f"{self.connector}:{mask_tokens('://'.join((*scheme, address)))}"
 
     @property
     def poll_seconds(self) -> float | None:

@@ -41,6 +41,7 @@ class Memory:
         self._unsaved: set[str] = set()
         self.etag: str | None = row.etag
         self.last_modified: str | None = row.last_modified
+        self._stores_validators = True
         self.failures: int = row.failures
         self.due_at: datetime | None = row.due_at
         self.checked_at: datetime | None = row.checked_at
@@ -54,6 +55,10 @@ class Memory:
     def present(self) -> dict[str, str]:
         """The items that were in the source at the last look."""
         return {item: mark for item, mark in self.items.items() if item not in self._gone}
+
+    def keep_validators_private(self) -> None:
+        """Forget the stored `etag` and `last_modified`, and store no new ones."""
+        self.etag, self.last_modified, self._stores_validators = None, None, False
 
     def note(self, marks: Mapping[str, str | None]) -> None:
         """Set the marks of some items; None forgets an item."""
@@ -88,8 +93,8 @@ class Memory:
             self.quiet_poll = (now, self.due_at)
             return
         values: dict[str, Any] = {
-            "etag": self.etag,
-            "last_modified": self.last_modified,
+            "etag": self.etag if self._stores_validators else None,
+            "last_modified": self.last_modified if self._stores_validators else None,
             "checked_at": now,
             "due_at": self.due_at,
             "failures": self.failures,

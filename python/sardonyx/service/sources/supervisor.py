@@ -42,7 +42,7 @@ class Supervisor:
             for source in each.sources:
                 # One URL may serve different feeds to different accounts.
                 counts[name := source.name] += 1
-                is_first = source.shares_state or counts[name] == 1
+                is_first = source.equal_names != "numbered" or counts[name] == 1
                 self.add(name if is_first else f"{name} ({counts[name]})", stream, source)
 
     def add(self, name: str, stream: str, source: SourceSettings) -> Runner:

@@ -51,6 +51,8 @@ _Target = list[Document] | str | Exception
 class FeedSettings(SourceSettings, frozen=True):
     """A URL that is polled."""
 
+    equal_names = "numbered"
+
     feed: str = Field(repr=False, description="The URL of a feed, a document or an archive.")
     every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 60 seconds.")
     repair: bool = Field(default=True, description="Whether a feed that is not well-formed is repaired.")
@@ -114,6 +116,9 @@ class FeedSource(Source):
         self._context, self._memory, self._stream = context, context.memory, context.stream
         self._intake, self._clock, self._work = context.shared.intake, context.shared.clock, context.work
         self._name = settings.name
+        if settings.headers or self._name != settings.feed:
+            # The name omits the account, and with another account's validators the server would hide new entries.
+            self._memory.keep_validators_private()
         self._url = settings.feed
         self._has_checked_version = False
         self._every = timedelta(seconds=seconds)

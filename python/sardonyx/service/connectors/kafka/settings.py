@@ -26,7 +26,7 @@ class TopicSettings(SourceSettings, frozen=True):
     """A Kafka topic."""
 
     peer = "Kafka"
-    shares_state = True
+    equal_names = "shared"
 
     kafka: str = Field(description="For a Kafka topic: the name of its cluster in `kafka`.")
     topic: str | None = Field(default=None, description="The topic, whose records are documents.")
