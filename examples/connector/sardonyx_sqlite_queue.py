@@ -1,6 +1,5 @@
 """A queue in an SQLite file, as source and channel of the Sardonyx service."""
 
-import asyncio
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -51,7 +50,7 @@ class QueueSource(Source):
 
     async def run(self, statement, *values):
         try:
-            return await asyncio.to_thread(execute, self.file, statement, *values)
+            return await self.in_thread(execute, self.file, statement, *values)
         except sqlite3.Error as error:
             raise SourceError(f"{self.file}: {error}") from None
 

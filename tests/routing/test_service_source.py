@@ -213,7 +213,7 @@ def test_the_store_decides_where_to_continue(
     admin.commit(topic, [clients.TopicPartition(topic, 0, 5)])
     assert read_up_to("e") == ["a", "b", "c", "d", "e"]
     assert read_up_to("a") == ["a", "b", "c", "d", "e"]
-    assert f"kafka:main/{topic}: duplicates dropped: 1." in caplog.text
+    assert f"kafka:main/{topic} (stream shop): duplicates dropped so far: 1 " in caplog.text
 
 
 def test_a_long_id_stays_so_that_a_site_returns_no_duplicate(tmp_path: Path) -> None:

@@ -169,7 +169,7 @@ def test_a_faulty_source_stops_no_other(tmp_path, caplog):
         "KeyError: the log has the details",
     )
     assert shown["unexplained"] == "its connector is faulty; see the log"
-    assert caplog.messages.count("reading bug failed") == 1, "one traceback for all failures in a row"
+    assert caplog.messages.count("reading bug (stream s) failed") == 1, "one traceback for all failures in a row"
     assert "s3cret" not in caplog.text + shown["token"]
 
 
@@ -219,7 +219,7 @@ def test_duplicates_of_a_pushed_source_are_logged(tmp_path, caplog):
             assert ids(service) == ["a"]
 
     asyncio.run(test())
-    assert "queue: duplicates dropped: 1." in caplog.text
+    assert "queue (stream s): duplicates dropped so far: 1 " in caplog.text
 
 
 def test_a_backlog_of_one_connector_delays_no_other(tmp_path):
@@ -290,7 +290,7 @@ def test_a_source_that_hangs_does_not_block_the_shutdown(tmp_path, caplog, monke
             await soon(lambda: any(each.succeeded_at for each in service.sources()))
 
     asyncio.run(test())
-    assert "closing queue failed" in caplog.text
+    assert "closing queue (stream s) failed" in caplog.text
 
 
 def test_the_end_of_the_supervisor_is_logged(tmp_path, caplog, monkeypatch):

@@ -10,13 +10,14 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
-from prometheus_client.core import GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from sardonyx.broker import Broker
 from sardonyx.model import DeadLetter
 from sardonyx.service.delivery.attempts import Attempt
 from sardonyx.service.delivery.stalls import Stalls
+from sardonyx.service.sources.runner import Runner
 from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.reading.queries import MANY, Queries
 from sardonyx.store.records import Published
@@ -71,6 +72,10 @@ class Metrics(Collector):
         else:
             Gauge(name, description, registry=self.registry).set_function(read)
 
+    def watch(self, runners: Iterable[Runner]) -> None:
+        """Add the failures and duplicates of sources. `runners` is read anew at each scrape."""
+        self.registry.register(_Sources(runners))
+
     def published(self, published: Iterable[Published], seconds: float) -> None:
         """Count the documents of one transaction."""
         rows = [(it.stream, it.is_duplicate, it.refused, len(it.subscriptions), it.warning) for it in published]
@@ -113,6 +118,28 @@ class Metrics(Collector):
     def text(self) -> bytes:
         """All of them."""
         return generate_latest(self.registry)
+
+
+class _Sources(Collector):
+    """How the sources fare. It does not need the store, which may be why they fail."""
+
+    def __init__(self, runners: Iterable[Runner]) -> None:
+        self._runners = runners
+
+    def collect(self) -> Iterator[Metric]:
+        """Sources that share a name and a stream are added up."""
+        failures, duplicates = Tally[tuple[str, str]](), Tally[tuple[str, str]]()
+        for each in self._runners:
+            failures[each.name, each.stream] += each.health.failures
+            duplicates[each.name, each.stream] += each.health.duplicates
+        for kind, name, text, counts in (
+            (GaugeMetricFamily, "sardonyx_source_failures", "A source's failures in a row.", failures),
+            (CounterMetricFamily, "sardonyx_source_duplicates", "A source's dropped duplicates.", duplicates),
+        ):
+            family = kind(name, text, labels=["source", "stream"])
+            for labels, count in counts.items():
+                family.add_metric(labels, count)
+            yield family
 
 
 class _State(Collector):

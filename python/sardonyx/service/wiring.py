@@ -72,6 +72,7 @@ class Stages:
         self.supervisor = Supervisor(settings, store, clock, self.intake)
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
+        self.metrics.watch(self.supervisor.runners)
         self.facts = FactsReader(store, self.tenants, population)
         self.channels.context.identity, self.channels.context.facts_of = self.identity, self.facts.facts_of
         tell = self.publishing.notices.about_endpoint

@@ -17,6 +17,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item, check_record
 from sardonyx.model import DeadLetter
+from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.sources.context import Context
@@ -100,8 +101,10 @@ class FolderSource(Source):
     """
 
     duplicates_advice = None
+    timeout_seconds = None  # listing a large folder, or reading one large member of an archive, takes its time
 
     def __init__(self, settings: FolderSettings, context: Context) -> None:
+        self.backoff = Backoff(settings.poll_seconds)
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
         self._reader = FileReader.of(settings.record, broker.dtd, broker.limits)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
+import re
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from datetime import timedelta
-from typing import Any, ClassVar, Literal, Protocol
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import Any, ClassVar, Literal, Protocol, TypeVar
 
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
@@ -15,8 +18,20 @@ from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import MESSAGES, Message, Policy
 from sardonyx.service.contracts.settings import ConnectorSettings
+from sardonyx.system.threads import in_daemon_thread
 
 __all__ = ["Batch", "Source", "SourceContext", "SourceError", "SourceSettings"]
+
+_T = TypeVar("_T")
+_THREADS = 8
+_UNSTORABLE = re.compile(r"[\0\ud800-\udfff]")
+_MESSAGE_TYPES = {
+    "payload": (bytes, str),
+    "name": (str,),
+    "document_id": (str,),
+    "timestamp": (datetime,),
+    "stream": (str,),
+}
 
 
 class SourceError(Exception):
@@ -30,7 +45,10 @@ class SourceError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Messages that are published in their order, and acknowledged together. An empty batch shows a working link."""
+    """Messages that are published in their order, and acknowledged together. An empty batch shows a working link.
+
+    Raises `SourceError` for a message or a mark of the wrong type.
+    """
 
     messages: Sequence[Message | Document] = ()
     """A `Document` already has its id from the service's intake."""
@@ -45,6 +63,27 @@ class Batch:
     """How the messages get their ids."""
     before_commit: Callable[[Sequence[Document]], None] | None = None
     """Gets the new documents just before they are stored, in a thread."""
+
+    def __post_init__(self) -> None:
+        # A busy service goes through the messages again, which a generator would not survive.
+        object.__setattr__(self, "messages", list(self.messages))
+        for message in self.messages:
+            if not isinstance(message, Document):
+                _require("each message of a batch", message, Message)
+                for name, types in _MESSAGE_TYPES.items():
+                    if (value := getattr(message, name)) is not None:
+                        _require(f"the {name} of a message", value, *types)
+        for key, mark in self.marks.items():
+            _require("the key of a mark", key, str)
+            _require(f"the mark {key!r}", "" if mark is None else mark, str)
+            if _UNSTORABLE.search(f"{key}{mark}"):
+                raise SourceError(f"the mark {key!r} has a NUL or a lone surrogate; the connector must encode it")
+
+
+def _require(what: str, value: object, *types: type) -> None:
+    if not isinstance(value, types):
+        expected = " or ".join(each.__name__ for each in types)
+        raise SourceError(f"{what} must be {expected}, but the connector gave {type(value).__name__}")
 
 
 class SourceContext(Protocol):
@@ -66,11 +105,14 @@ class SourceContext(Protocol):
 class Source(ABC):
     """Brings documents into a stream.
 
-    The service calls one method at a time, on its event loop, so blocking work belongs in `asyncio.to_thread`.
+    The service calls one method at a time, on its event loop, so blocking work belongs in `in_thread`.
     """
 
     backoff: Backoff | None = None
-    """The delay after failures. None: the polling interval, or 1 to 10 seconds for a pushed source."""
+    """The delay after failures. None: from the polling interval up to a minute, or 1 to 10 seconds if it is pushed."""
+    timeout_seconds: float | None = 60
+    """The longest time for the next batch or an acknowledgement. After that the call is cancelled, and counts as a
+    failure. Publishing does not count. None if the source has timeouts of its own."""
     delay_seconds: float = 0
     """The least time before the next call of `batches`, including the first."""
     duplicates_advice: str | None = "give each message its own id"
@@ -86,10 +128,25 @@ class Source(ABC):
         """
 
     async def acknowledge(self, batch: Batch, /) -> None:  # noqa: B027  optional
-        """Every message of the batch is on disk, as a document or a dead letter, or was a duplicate."""
+        """Every message of the batch is on disk, as a document or a dead letter, or was a duplicate.
+
+        It is also called for an empty batch.
+        """
 
     async def close(self) -> None:  # noqa: B027  optional
         """Release what outlives a call of `batches`."""
+
+    async def in_thread(self, blocking: Callable[..., _T], *arguments: Any) -> _T:
+        """Call a blocking function in a new thread, up to eight at a time. After a timeout the thread runs on.
+
+        Calls that hang in `asyncio.to_thread` would use up the threads that the whole service needs.
+        """
+        await self.__threads.acquire()
+        return await asyncio.shield(in_daemon_thread(type(self).__name__, self.__threads, blocking, *arguments))
+
+    @cached_property
+    def __threads(self) -> asyncio.Semaphore:
+        return asyncio.Semaphore(_THREADS)
 
     def explain(self, error: BaseException) -> str | None:
         """An expected error as text without secrets. None for a bug, whose text goes only to the log."""

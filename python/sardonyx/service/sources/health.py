@@ -13,6 +13,8 @@ __all__ = ["Health"]
 _logger = logging.getLogger("sardonyx")
 _ERRORS_INTERVAL = timedelta(hours=1)
 _DUPLICATES_SECONDS = 60.0
+_REDELIVERY_SECONDS = 60.0
+"""For so long after a start or a failure, duplicates are taken for messages that were not acknowledged."""
 
 
 class Health:
@@ -23,21 +25,26 @@ class Health:
     """
 
     def __init__(self, name: str, stream: str, clock: Clock, *, is_pushed: bool) -> None:
-        self.name = name if is_pushed else f"{name} (stream {stream})"
+        self.name = f"{name} (stream {stream})" if stream else name
         self.failures = 0
         """Failures in a row."""
+        self.duplicates = 0
+        """The documents that were dropped because the stream had them."""
         self.is_disconnected = is_pushed
         """Whether it is a pushed source that fails or is still connecting."""
         self._clock, self._is_pushed = clock, is_pushed
         self._logged_at: dict[bool, datetime] = {}
         self._is_reported = False
-        self._duplicates, self._duplicates_due_at = 0, time.monotonic()
+        self._resumed_at: float | None = None
+        self._remark, self._duplicates_due_at = "", time.monotonic()
 
     def note(self, error: str | None, *, is_partial: bool = False) -> None:
         """Take the outcome of a poll or a pushed batch. The end of a logged error is logged too."""
         has_failed = error is not None and not is_partial
         self.failures = self.failures + 1 if has_failed else 0
         self.is_disconnected = self._is_pushed and has_failed
+        self._resumed_at = None if has_failed else self._resumed_at
+        self.log_duplicates()
         if error is None:
             if self._is_reported:
                 _logger.warning("%s %s again", self.name, "works" if self._is_pushed else "is read without errors")
@@ -54,12 +61,22 @@ class Health:
                 line = " ".join(error.split())
                 _logger.warning("%s %s: %s; retrying, and logged at most hourly", self.name, what, line)
 
-    def note_duplicates(self, count: int, advice: str) -> None:
-        """Log how many documents were dropped as duplicates, at most once a minute."""
-        self._duplicates += count
-        if self._duplicates and time.monotonic() >= self._duplicates_due_at:
+    def note_duplicates(self, count: int, advice: str | None) -> None:
+        """Count the duplicates of a batch. Without `advice` they are expected, and not logged."""
+        now = time.monotonic()
+        self.duplicates += count
+        self._resumed_at = now if self._resumed_at is None else self._resumed_at
+        if count and advice is not None:
+            if now - self._resumed_at >= _REDELIVERY_SECONDS:
+                self._remark = f"If they are new events, {advice}"
+            self._remark = self._remark or "A source repeats documents after a restart or a failure, which is normal"
+        self.log_duplicates()
+
+    def log_duplicates(self, *, is_last: bool = False) -> None:
+        """Log the count if it has grown: at most once a minute, and when the source is closed."""
+        if self._remark and (is_last or time.monotonic() >= self._duplicates_due_at):
             _logger.warning(
-                "%s: duplicates dropped: %d. They have the id and content of stored documents; if they are new events, "
-                "%s", self.name, self._duplicates, advice,
+                "%s: duplicates dropped so far: %d (logged at most once a minute). They have the id and content of "
+                "stored documents. %s", self.name, self.duplicates, self._remark,
             )  # fmt: skip
-            self._duplicates, self._duplicates_due_at = 0, time.monotonic() + _DUPLICATES_SECONDS
+            self._remark, self._duplicates_due_at = "", time.monotonic() + _DUPLICATES_SECONDS

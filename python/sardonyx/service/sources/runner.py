@@ -6,9 +6,10 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Callable
-from contextlib import aclosing, nullcontext
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from datetime import timedelta
+from typing import TypeVar
 
 from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
@@ -24,6 +25,7 @@ __all__ = ["Runner", "printable"]
 
 _logger = logging.getLogger("sardonyx")
 _RECONNECTING = Backoff(1, 10, is_linear=True)
+_LONGEST_BACKOFF_SECONDS = 60.0
 _BUSY = Backoff(0.05, 1)
 _REPORT_SECONDS = 10.0
 """The interval at which the state of a working pushed source is saved."""
@@ -32,11 +34,25 @@ _RECOVERY_SECONDS = 3.0
 """After a failure, empty batches count as success only so long after connecting: the next message may fail again."""
 _CLOSE_SECONDS = 5.0
 _PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
+_END = Batch()
+_T = TypeVar("_T")
 
 
 def printable(text: str, characters: int = 1000) -> str:
     """A source's text for the store and the console: short, and without secrets of URLs or control characters."""
     return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
+
+
+async def _in_time(source: Source, action: str, step: Awaitable[_T]) -> _T:
+    """Await a step of a source. After its timeout the step is cancelled, and once more if its clean-up hangs too."""
+    limit = asyncio.timeout(seconds := source.timeout_seconds)
+    try:
+        async with asyncio.timeout(None if seconds is None else seconds + _CLOSE_SECONDS), limit:
+            return await step
+    except TimeoutError:
+        if not limit.expired():
+            raise
+        raise SourceError(f"it did not {action} within {seconds:g} s, its connector's timeout_seconds") from None
 
 
 class Runner:
@@ -106,15 +122,20 @@ class Runner:
         assert memory is not None
         began = time.monotonic()
         try:
-            async with aclosing(source.batches()) as batches:
-                async for batch in batches:
+            batches = source.batches()
+            try:
+                while (batch := await _in_time(source, "yield a batch", anext(batches, _END))) is not _END:
+                    if not isinstance(batch, Batch):
+                        raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
                     await self._publish(source, batch)
                     memory.note(batch.marks)
-                    await source.acknowledge(batch)
+                    await _in_time(source, "acknowledge a batch", source.acknowledge(batch))
                     problem = batch.problem or problem
                     if self._poll_seconds is None:
                         await self._note_working(batch, time.monotonic() - began)
                     await asyncio.sleep(0)  # a source that never waits must not hold up the service
+            finally:
+                await _in_time(source, "disconnect", batches.aclose())
         except (Exception, asyncio.CancelledError) as error:
             # Client libraries cancel their own futures when a connection is lost.
             if self._is_stopping:
@@ -151,8 +172,7 @@ class Runner:
             else:
                 duplicates = 0 if attempts else duplicates  # an earlier attempt may have stored some
                 break
-        if source.duplicates_advice is not None:
-            self.health.note_duplicates(duplicates, source.duplicates_advice)
+        self.health.note_duplicates(duplicates, source.duplicates_advice)
 
     async def _note_working(self, batch: Batch, connected_seconds: float) -> None:
         if self.health.failures and not batch.messages and connected_seconds < _RECOVERY_SECONDS:
@@ -169,8 +189,12 @@ class Runner:
             _logger.error("reading %s failed", self.health.name, exc_info=error)
         # The backoff of a polled source goes on after a restart.
         failures = self.health.failures if memory is None or self._poll_seconds is None else memory.failures
-        default = _RECONNECTING if self._poll_seconds is None else Backoff(self._poll_seconds)
-        backoff = default if source is None else source.backoff or default
+        if source is not None and source.backoff is not None:
+            backoff = source.backoff
+        elif (interval := self._poll_seconds) is None:
+            backoff = _RECONNECTING
+        else:
+            backoff = Backoff(interval, None if source is None else max(interval, _LONGEST_BACKOFF_SECONDS))
         asked = error.retry_after if isinstance(error, SourceError) else None
         wait = asked or timedelta(seconds=backoff.seconds(failures + 1))
         # The text of an unexpected error may hold a secret.
@@ -189,6 +213,7 @@ class Runner:
             _logger.warning("the state of %s cannot be saved: %s", self.health.name, getattr(failure, "orig", failure))
 
     async def _close(self) -> None:
+        self.health.log_duplicates(is_last=True)
         try:
             if self._source is not None:
                 await asyncio.wait_for(self._source.close(), _CLOSE_SECONDS)

@@ -107,6 +107,7 @@ class FeedSource(Source):
     """
 
     duplicates_advice = None
+    timeout_seconds = None  # each request has a timeout, and waiting for a host or a worker is no fault
 
     def __init__(self, settings: FeedSettings, context: Context) -> None:
         pool, seconds = context.shared.pool(FeedPool), settings.poll_seconds

@@ -20,6 +20,8 @@ __all__ = ["KafkaLink", "TopicSource"]
 class KafkaLink(Source):
     """Work that the supervisor keeps connected to a cluster."""
 
+    timeout_seconds = None  # each call of the connection has a timeout
+
     def __init__(self, cluster: Cluster) -> None:
         self._connection = Connection(cluster)
 
