@@ -5,16 +5,17 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.inputs.payloads import single
-from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Document, Subscription
+from sardonyx.model import FILTER_LANGUAGES, DeadLetter, Document, Namespaces, Subscription
 from sardonyx.profiles import Profile
 from sardonyx.settings import BrokerSettings
 from sardonyx.store.scope import prefix_in
 
-__all__ = ["Find", "PartSelector", "Selections"]
+__all__ = ["Find", "PartPath", "PartSelector", "Selections"]
 
 Find = Callable[[str], Subscription | None]
 """Gives the subscription of a stored id."""
@@ -28,6 +29,18 @@ _COPIES_CHARACTERS = 64 * 2**20
 """All copies of a document that transformations are tried on."""
 _COPIES_BUDGETS = 8
 """What an owner's transformations may cost on all copies, in budgets of one document."""
+
+
+class PartPath(NamedTuple):
+    """An XPath that selects the parts of a document."""
+
+    xpath: str
+    namespaces: Namespaces
+
+    @classmethod
+    def of(cls, profile: Profile) -> PartPath:
+        """The path for the documents of a profile that has parts."""
+        return cls(profile.document.part[0], profile.prefixes())
 
 
 @dataclass(slots=True)
@@ -61,23 +74,23 @@ class PartSelector:
     broker: Broker | None = None
     """A broker that has compiled some of the filters already, under their stored ids."""
 
-    def __call__(self, document: Document, profile: Profile, names: Iterable[str], parts: int) -> Selections:
+    def __call__(self, document: Document, path: PartPath, names: Iterable[str], parts: int) -> Selections:
         """The selections of subscriptions that match a document with so many parts. Raises `DocumentError`."""
         found = Selections(parts)
-        rest = list(names) if self.broker is None else self._filters(self.broker, document, profile, names, found)
+        rest = list(names) if self.broker is None else self._filters(self.broker, document, path, names, found)
         known = {name: replace(each, subscription_id=name, stream=None) for name in rest if (each := self.find(name))}
         filters = [name for name, each in known.items() if each.language in FILTER_LANGUAGES]
         if filters:
             broker = self._compiled(self.budget(filters[0], 0), [known[name] for name in filters], document, found)
-            self._filters(broker, document, profile, filters, found)
+            self._filters(broker, document, path, filters, found)
         transformations = [name for name, each in known.items() if each.language == "xquery"]
         if transformations:
-            self._transformations({name: known[name] for name in transformations}, document, profile, found)
+            self._transformations({name: known[name] for name in transformations}, document, path, found)
         found.groups.append((None, list(set(rest).difference(filters, transformations))))
         return found
 
     def _filters(
-        self, broker: Broker, document: Document, profile: Profile, names: Iterable[str], found: Selections
+        self, broker: Broker, document: Document, path: PartPath, names: Iterable[str], found: Selections
     ) -> list[str]:
         """Add the filters of a broker, from one parse; returns the other ids."""
         payload, _, _, arrival = single(document)
@@ -85,8 +98,8 @@ class PartSelector:
         budgets = [
             (own, self.budget(own[0], len(payload)).limits.cost_limit + each * len(own)) for own in _by_owner(names)
         ]
-        (path,), others = profile.document.part, list[str]()
-        for kind, parts, ids in _core.selected_parts(broker.index, payload, path, profile.prefixes(), budgets, arrival):
+        others: list[str] = []
+        for kind, parts, ids in _core.selected_parts(broker.index, payload, *path, budgets, arrival):
             if kind == "unknown":
                 others += ids
             elif kind == "undecided":
@@ -96,9 +109,9 @@ class PartSelector:
         return others
 
     def _transformations(
-        self, subscriptions: Mapping[str, Subscription], document: Document, profile: Profile, found: Selections
+        self, subscriptions: Mapping[str, Subscription], document: Document, path: PartPath, found: Selections
     ) -> None:
-        copies = _copies(document, profile, self.budget(next(iter(subscriptions)), 0))
+        copies = _copies(document, path, self.budget(next(iter(subscriptions)), 0))
         if copies is None:
             found.give_up(document, subscriptions, "the document has too much text outside of its parts", "limit")
             return
@@ -137,15 +150,14 @@ def _by_owner(names: Iterable[str]) -> Iterator[list[str]]:
     return iter(owners.values())
 
 
-def _copies(document: Document, profile: Profile, settings: BrokerSettings) -> list[Document] | None:
+def _copies(document: Document, path: PartPath, settings: BrokerSettings) -> list[Document] | None:
     """For each part the document without the other parts; None if the copies would be too large.
 
     There are none if parts cannot be cut out, because they are nested or come from an entity.
     """
     payload = single(document)[0]
     text = payload if isinstance(payload, str) else _core.decode(payload)
-    (path,) = profile.document.part
-    extents = _core.Document.parse(text, settings.limits.for_core(), payload).extents(path, profile.prefixes())
+    extents = _core.Document.parse(text, settings.limits.for_core(), payload).extents(*path)
     spans = [each for each in extents if each is not None]
     ends = [0, *(end for _, end in spans)]
     if len(spans) < len(extents) or any(start < end for (start, _), end in zip(spans, ends, strict=False)):

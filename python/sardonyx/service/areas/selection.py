@@ -24,15 +24,15 @@ from sardonyx.profiles import Profile
 from sardonyx.profiles.regions import AreaBlock
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.geometry import read_many, shape_of
-from sardonyx.service.areas.parts import Find, PartSelector
+from sardonyx.service.areas.parts import Find, PartPath, PartSelector
 
-__all__ = ["Areas", "DocumentArea", "Part", "document_area", "relevant_parts", "select", "union"]
+__all__ = ["MOST_REMARKS", "Areas", "DocumentArea", "Part", "document_area", "relevant_parts", "select", "union"]
 
 _log = logging.getLogger("sardonyx")
 
 _FEW = 5000
 """So many areas are compared one by one faster than a tree of all is made."""
-_REMARKS = 10
+MOST_REMARKS = 10
 _EVERYWHERE = "counts as everywhere"
 """What every remark says that is about an unknown area."""
 
@@ -46,7 +46,7 @@ class Part:
     shape: BaseGeometry | None
     """The area, longitude first; None if it is not known, which may be everywhere."""
     spans: tuple[Span, ...] = ()
-    """Where these parts stand in the document; none if it is the whole."""
+    """Where these parts stand in the document; none if it is the whole, or an envelope."""
     positions: tuple[int, ...] = ()
     """Their positions among all parts, in document order."""
 
@@ -61,6 +61,8 @@ class DocumentArea:
     """What is wrong with them, and how they were understood."""
     unresolved: str | None = None
     """The first remark on an area that is unknown, and so counts as everywhere."""
+    envelope_path: PartPath | None = None
+    """Where the parts are, if the document is an envelope."""
 
     @property
     def shape(self) -> BaseGeometry | None:
@@ -89,7 +91,7 @@ def document_area(profile: Profile, payload: bytes | str, geocodes: Geocodes | N
         is_ready = len(shapes) == 1 and isinstance(shapes[0], shapely.Polygon) and not blocks[0].geocodes
         found.append(Part(shapes[0] if is_ready else union(shapes), tuple(spans.values()), tuple(spans)))
     unresolved = next((each for each in remarks if _EVERYWHERE in each), None)
-    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:_REMARKS], unresolved)
+    return DocumentArea(tuple(found), tuple(dict.fromkeys(remarks))[:MOST_REMARKS], unresolved)
 
 
 def union(shapes: Sequence[BaseGeometry | None]) -> BaseGeometry | None:
@@ -149,7 +151,8 @@ def select(
     if not limited or profile is None or document.payload is None:
         return subscription_ids
     try:
-        parts = (document_area(profile, document.payload) if locate is None else locate()).parts
+        area = document_area(profile, document.payload) if locate is None else locate()
+        parts = area.parts
         if all(part.shape is None for part in parts):
             return subscription_ids
         touching = areas.touched_by_each(limited, [part.shape for part in parts])
@@ -157,7 +160,7 @@ def select(
         if partly := sorted(set.union(*touching).intersection(limited) - told):
             selector = find if isinstance(find, PartSelector) else PartSelector(find)
             by_position = {at: who for part, who in zip(parts, touching, strict=True) for at in part.positions}
-            selections = selector(document, profile, partly, len(by_position))
+            selections = selector(document, area.envelope_path or PartPath.of(profile), partly, len(by_position))
             # An area outside of all parts is about the whole document.
             outside = [who for part, who in zip(parts, touching, strict=True) if not part.positions]
             for positions, names in selections.groups:
@@ -167,7 +170,10 @@ def select(
                     own = set(names)
                     told.update(*(own & who for who in (*map(by_position.__getitem__, positions), *outside)))
             for letter in selections.undecided:
-                report(letter)
+                if area.envelope_path is None:
+                    report(letter)
+                else:  # the limits are made for one document, and one of the envelope's documents touches the area
+                    told.add(str(letter.subscription_id))
     except (DocumentError, shapely.errors.GEOSException) as error:
         # It exceeds the limits with which profiles read, or has a shape that cannot be compared.
         report(DeadLetter("limit", f"its area cannot be read, and {_EVERYWHERE}: {error}", document.document_id))
@@ -191,7 +197,7 @@ def relevant_parts(
     if area is not None:
         spans = _by_position(part for part in parts if part.shape is None or part.shape.intersects(area)) or spans
     if len(spans) > 1:
-        for positions, names in selector(document, profile, [name], len(every)).groups:
+        for positions, names in selector(document, PartPath.of(profile), [name], len(every)).groups:
             if names and positions is not None:
                 spans = {at: spans[at] for at in positions if at in spans} or spans
     return sorted(spans.values())

@@ -40,7 +40,7 @@ class Batch:
         lookup, order = references.lookup, causal_order(self._documents)
         documents = disambiguate([self._documents[position] for position in order], self._profile_of, lookup)
         published: list[Published] = []
-        for run in _independent_runs(documents):
+        for run in _independent_runs(documents, references):
             results = transaction.publish(run, lambda new: _with_envelope_results(match(new), new))
             for position, each in enumerate(results if recipients.undecided else ()):
                 if letters := recipients.undecided.get((each.stream, each.document_id)):
@@ -57,7 +57,10 @@ class Batch:
             if not isinstance(document, Incoming) or document.facts is None or result.number is None:
                 continue
             if not document.facts.is_recognised and (profile := self._profile_of(document.stream)):
-                results[position] = replace(result, warning=profile.mismatch(document.payload or b""))
+                warning = profile.mismatch(document.payload or b"")
+                if warning and (profile.document.area or profile.document.geocode) and references.wrapped(document):
+                    warning += "; it goes whole to the areas of its documents, or to every area if one is unknown"
+                results[position] = replace(result, warning=warning)
             if document.stream in followed and not result.is_duplicate:
                 new.append(Found(result.number, document))
                 if document.facts.references or not document.facts.is_recognised:
@@ -66,16 +69,19 @@ class Batch:
         return results
 
 
-def _independent_runs(documents: Sequence[Document]) -> Iterator[list[Document]]:
+def _independent_runs(documents: Sequence[Document], references: References) -> Iterator[list[Document]]:
     """As `runs`; no document refers to an earlier one of its run, whose alias would not be written yet."""
     start = 0
     stated: set[str | None] = set()
     for position, document in enumerate(documents):
         if isinstance(document, Incoming) and document.facts is not None:
-            if document.facts.references and any(name in stated for _, name, _ in document.facts.references):
+            messages = [document.facts]
+            if not document.facts.is_recognised and references.are_followed(document.stream):
+                messages += [each.facts for each in references.wrapped(document)]
+            if stated and any(name in stated for each in messages for _, name, _ in each.references):
                 yield from runs(documents[start:position])
                 start, stated = position, set()
-            stated.add(document.facts.document_id)
+            stated.update(each.document_id for each in messages)
     yield from runs(documents[start:])
 
 

@@ -6,17 +6,20 @@ import logging
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property, lru_cache, partial
+from itertools import count
 from typing import NamedTuple
 
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.parsed import PARSED, parsed
 from sardonyx.model import Document
 from sardonyx.profiles import Facts, Profile
-from sardonyx.profiles.naming import contents_of
+from sardonyx.profiles.naming import Content, contents_of, handling_of
+from sardonyx.service.areas.envelopes import envelope_area
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
-from sardonyx.service.publishing.identity import Incoming, ProfileOf, facts_of
+from sardonyx.service.publishing.identity import Incoming, ProfileOf
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Found, Lookup, StatedId
@@ -68,12 +71,17 @@ class Streams(NamedTuple):
             _logger.warning("%r in %r: %s (%d so far)", document.document_id, document.stream, message, total)
 
 
-def _read_messages(streams: Streams, stream: str | None, payload: bytes | str) -> list[Facts]:
+def _read_contents(streams: Streams, stream: str | None, payload: bytes | str) -> list[Content]:
     with suppress(DocumentError):
         if profile := streams.profile(stream):
             payload = parsed(payload, limits := streams.settings.broker.limits)
-            return [each.facts for each in contents_of(profile, payload, "unwrap", limits)]
+            return contents_of(profile, payload, "unwrap", limits)
     return []
+
+
+def _everywhere(cause: str, parts: tuple[Part, ...] = (Part(None),)) -> DocumentArea:
+    remark = f"{cause}, and counts as everywhere"
+    return DocumentArea(parts, (remark,), remark)
 
 
 class References:
@@ -87,13 +95,13 @@ class References:
         self.streams, self.lookup = streams, lookup
 
     @cached_property
-    def _read_messages(self) -> Callable[[str | None, bytes | str], list[Facts]]:
+    def _read_contents(self) -> Callable[[str | None, bytes | str], list[Content]]:
         """Many references may lead to one large envelope."""
-        return lru_cache(2)(partial(_read_messages, self.streams))
+        return lru_cache(2)(partial(_read_contents, self.streams))
 
     def of(self, document: Document, number: int | None = None) -> list[Found]:
         """The documents that it updates or cancels, and that were stored before it."""
-        return list({each.number: each for found in self._resolve(document, number) for each in found}.values())
+        return list({each.number: each for found in self._resolve(document, number) for each, _ in found}.values())
 
     def ancestors(self, parents: Sequence[Found]) -> Iterator[Found]:
         """The documents that some documents refer to, directly or not, nearest first."""
@@ -134,52 +142,82 @@ class References:
 
     def warn_if_cut(self, document: Document) -> None:
         """Log that a new document has more references than are followed."""
-        if (count := sum(len(each.references) for each in self._messages(document))) > _REFERENCES:
-            remark = f"only the last {_REFERENCES:,} of its {count:,} references are followed"
+        if (total := sum(len(each.references) for each in self._messages(document))) > _REFERENCES:
+            remark = f"only the last {_REFERENCES:,} of its {total:,} references are followed"
             self.streams.warn(document, "references", remark)
 
     def record(self, documents: Iterable[Found]) -> None:
         """Index stored documents by the ids that they state and refer to."""
         self.lookup.add_aliases((found, *self.stated_ids(found.document)) for found in documents)
 
+    def wrapped(self, document: Document) -> list[Content]:
+        """The documents in an envelope that is whole; none for any other document, which is not parsed."""
+        profile = self.streams.profile(document.stream)
+        if profile is None or handling_of(profile, document.payload or b"", unwrap=True) != "unwrap":
+            return []
+        return [each for each in self._contents(document) if each.was_wrapped]
+
     def area(self, profile: Profile, document: Document, number: int | None = None) -> DocumentArea:
-        """The area of a document, or that of the documents that it refers to. Raises `DocumentError`."""
+        """The area of a document, of the documents in it, or of those that it refers to. Raises `DocumentError`."""
+        searched, contents = count(), self.wrapped(document)
+        if not contents:
+            return self._message_area(profile, document, number, None, searched)
+        if self.are_followed(document.stream) and sum(len(each.facts.references) for each in contents) > _REFERENCES:
+            return _everywhere("the envelope has more references than are followed")
+        areas = []
+        for content in contents:
+            areas.append(area := self._message_area(profile, document, number, content, searched))
+            if content.facts.is_recognised and all(part.shape is None for part in area.parts):
+                whole = _everywhere(f"the envelope holds {content.facts.document_id!r}, whose area is unknown")
+                return replace(whole, remarks=(*whole.remarks, *area.remarks), unresolved=area.unresolved)
+        return envelope_area(profile, document.payload or b"", areas, self.streams.settings.broker.limits)
+
+    def _message_area(
+        self, profile: Profile, document: Document, number: int | None, content: Content | None, searched: Iterator[int]
+    ) -> DocumentArea:
+        """The area of a document, or of one `content` of it. `searched` counts ancestors for the whole document."""
         geocodes = self.streams.geocodes.get(document.stream)
-        own = document_area(profile, document.payload or b"", geocodes)
-        if any(part.shape is not None for part in own.parts) or not self._inherits(profile, document):
+        own = document_area(profile, (content or document).payload or b"", geocodes)
+        if any(part.shape is not None for part in own.parts) or not self.are_followed(document.stream):
+            return own
+        content = content or next(iter(self._contents(document)), None)
+        if content is None or not _inherits(profile, content):
             return own
         parts: list[Part] = []
-        seen: set[int] = set()
-        pending = list(self._resolve(document, number))
+        seen: set[tuple[int, bytes | str]] = set()
+        pending = list(self._resolve(document, number, content))
         while pending:
             found = pending.pop()
-            if not found or len(seen) > _REFERENCES:
-                remark = "it refers to a document of unknown area, and counts as everywhere"
-                return DocumentArea(own.parts, (remark,), remark)
-            for at, earlier in (each for each in found if each.number not in seen):
-                seen.add(at)
-                if self._inherits(profile, earlier):
-                    pending += self._resolve(earlier, at)
+            if not found:
+                return _everywhere("it refers to a document of unknown area", own.parts)
+            for (at, earlier), message in found:
+                if (at, message.payload) in seen:
+                    continue
+                if next(searched) > _REFERENCES:
+                    return _everywhere("it refers to a document of unknown area", own.parts)
+                seen.add((at, message.payload))
+                if _inherits(profile, message):
+                    pending += self._resolve(earlier, at, message)
                 else:
-                    parts += document_area(profile, earlier.payload or b"", geocodes).parts
-        whole = Part(union([part.shape for part in parts]))
-        return DocumentArea((whole,), ("it has the area of the documents that it refers to",))
+                    parts += document_area(profile, message.payload, geocodes).parts
+        shape = union([part.shape for part in parts])
+        inherited = tuple(replace(part, shape=shape) for part in own.parts)
+        return DocumentArea(inherited, ("it has the area of the documents that it refers to",))
 
     def are_followed(self, stream: str | None) -> bool:
         """Whether references count in a stream."""
         return (stream or "") in self.streams.followed
 
-    def _facts(self, document: Document) -> Facts | None:
-        return facts_of(document, self.streams.profile(document.stream)) if self.are_followed(document.stream) else None
-
     def _messages(self, document: Document) -> list[Facts]:
-        """The facts of a document, or of each one in an envelope."""
-        if not self.are_followed(document.stream):
-            return []
-        if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
-            return [document.facts]
+        """The facts of a document, or of each one in an envelope; none unless references count."""
+        return [each.facts for each in self._contents(document)] if self.are_followed(document.stream) else []
+
+    def _contents(self, document: Document) -> list[Content]:
+        """A document, or each one in an envelope."""
         payload = document.payload
-        return self._read_messages(
+        if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
+            return [Content(payload or b"", document.facts, was_wrapped=False)]
+        return self._read_contents(
             document.stream, payload if isinstance(payload, PARSED) else bytes(as_bytes(payload))
         )
 
@@ -190,28 +228,35 @@ class References:
         named = {(*each, own.status) for own in set(self._messages(document)) - theirs for each in own.references}
         return any((its.sender, its.document_id, its.timestamp, its.status) in named for its in theirs if its.timestamp)
 
-    def _inherits(self, profile: Profile, document: Document) -> bool:
-        facts = self._facts(document)
-        if facts is None or not facts.references:
-            return False
-        blocks = [block for region in profile.regions(document.payload or b"") for block in region.blocks]
-        # An update may widen the area in words alone; a cancellation cannot.
-        return not any(block.shapes or block.geocodes or not facts.is_cancellation for block in blocks)
+    def _resolve(
+        self, document: Document, number: int | None, only: Content | None = None
+    ) -> Iterator[list[tuple[Found, Content]]]:
+        """For each reference the messages that it may mean, each with the stored document that it is or is in.
 
-    def _resolve(self, document: Document, number: int | None) -> Iterator[list[Found]]:
-        """For each reference the documents that it may mean."""
-        named = [(*each, own.status) for own in self._messages(document) for each in own.references]
+        With `only`, these are the references of that message, which may also mean others in the same envelope.
+        """
+        messages = self._messages(document) if only is None else [only.facts]
+        named = [(*each, own.status) for own in messages for each in own.references]
         if not named:
             return
         if number is None:
             stored = self.lookup.by_ids(document.stream, [document.document_id])
             number = next((each.number for each in stored.values()), UNSTORED)
+        beside = [Found(number, document)] if only is not None and only.was_wrapped else []
         for sender, name, sent, status in dict.fromkeys(named[-_REFERENCES:]):
             candidates = [
-                (each, facts.timestamp)
-                for each in self.lookup.by_stated_id(document.stream, sender, name, number)
-                for facts in self._messages(each.document)
-                if (facts.sender, facts.document_id, facts.status) == (sender, name, status)
+                (each, message)
+                for each in (*beside, *self.lookup.by_stated_id(document.stream, sender, name, number))
+                for message in self._contents(each.document)
+                if (message.facts.sender, message.facts.document_id, message.facts.status) == (sender, name, status)
             ]
             # The time only chooses among namesakes: a wrong one must not lose a cancellation.
-            yield [each for each, time in candidates if time == sent] or [each for each, _ in candidates]
+            yield [(each, message) for each, message in candidates if message.facts.timestamp == sent] or candidates
+
+
+def _inherits(profile: Profile, message: Content) -> bool:
+    if not message.facts.references:
+        return False
+    blocks = [block for region in profile.regions(message.payload) for block in region.blocks]
+    # An update may widen the area in words alone; a cancellation cannot.
+    return not any(block.shapes or block.geocodes or not message.facts.is_cancellation for block in blocks)
