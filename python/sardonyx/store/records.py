@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import json
+from dataclasses import dataclass, replace
 from datetime import date, datetime, timedelta
 
 from sardonyx.model import DeadLetter, Subscription
@@ -100,10 +101,15 @@ class StoredSubscription:
         """What the service does for it."""
         return Delivery(self.endpoint, self.area, self.expect_every_seconds)
 
+    def matches_like(self, subscription: Subscription) -> bool:
+        """Whether a subscription is stored as this one is; a prefix's namespaces come back as a list, not a tuple."""
+        namespaces = subscription.namespaces and json.loads(json.dumps(dict(subscription.namespaces)))
+        return self.subscription == replace(subscription, namespaces=namespaces)
+
     def is_the_same(self, subscription: Subscription, wishes: Delivery, delay: timedelta | None) -> bool:
         """Whether registering this would change nothing."""
         seconds = None if delay is None else delay.total_seconds()
-        is_equal = (self.subscription, self.wishes, self.delay_seconds) == (subscription, wishes, seconds)
+        is_equal = self.matches_like(subscription) and (self.wishes, self.delay_seconds) == (wishes, seconds)
         return is_equal and self.suspended_at is None
 
 

@@ -243,7 +243,7 @@ class Account(Queries):
             state = ", and the join starts empty" if subscription.language == "xscl" else ""
             state += "" if known.delay_seconds is None else ", nor perhaps those that still waited for its delay"
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
-        elif known is not None and known.subscription != subscription and known.subscription.language == "xscl":
+        elif known is not None and known.subscription.language == "xscl" and not known.matches_like(subscription):
             warnings.append("it replaces a different join, so the documents published before no longer join")
         if self.scope.tenant is None:  # these tell of all subscriptions in the index
             warnings = [*dict.fromkeys((*warnings, *self._publishing.population.cautions(name)))]
