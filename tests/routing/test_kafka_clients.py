@@ -174,6 +174,20 @@ def test_consumers_do_not_rely_on_unfit_defaults(monkeypatch: pytest.MonkeyPatch
     assert settings["fetch.queue.backoff.ms"] <= 50
 
 
+def test_closing_a_link_does_not_wait_for_an_unreachable_neighbour(monkeypatch, caplog) -> None:
+    """A worker closes its links whenever it rejoins its group, and routes nothing meanwhile."""
+    is_reachable, closed = threading.Event(), threading.Event()
+    reader = Mock(**{"close.side_effect": lambda: is_reachable.wait(60) and closed.set()})
+    monkeypatch.setattr(clients, "consumer", lambda *_, **__: reader)
+    monkeypatch.setattr(clients, "CLOSE_S", 0.01)
+    site = SiteSettings(site="a", links=(("a", "b"),), clusters={"a": {}, "b": {"bootstrap.servers": "b"}})
+    links.Link(site, "b", Mock()).close()
+    assert "b does not respond" in caplog.text
+    assert not closed.is_set()
+    is_reachable.set()
+    assert closed.wait(60)
+
+
 def test_routing_leaves_a_consumer_alone_that_waits_for_the_neighbour(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its calls are serialized, so any of them would wait too."""
     asked, answer = threading.Event(), threading.Semaphore(0)

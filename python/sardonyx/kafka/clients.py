@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import threading
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -110,6 +111,9 @@ AGAIN_S = 1.0
 
 SOON_S = 3.0
 """How long a Kafka may be silent before people hear of it."""
+
+CLOSE_S = 5.0
+"""How long closing waits for another site's Kafka."""
 
 SESSION_TIMEOUT_MS = 10_000
 """The default `session.timeout.ms`: how long a dead worker keeps its partitions."""
@@ -219,6 +223,15 @@ def concurrently(call: Callable[[_Item], _Result], items: Iterable[_Item]) -> li
     """`map` on several threads, for calls that mostly wait for Kafka."""
     with ThreadPoolExecutor(16) as pool:
         return list(pool.map(call, items))
+
+
+def close_in_time(close: Callable[[], None], site: str) -> None:
+    """Close a client of a site's Kafka. That call has no timeout, so after `CLOSE_S` it goes on in the background."""
+    thread = threading.Thread(target=close, name=f"closing-{site}", daemon=True)
+    thread.start()
+    thread.join(CLOSE_S)
+    if thread.is_alive():
+        LOG.warning("%s does not respond; the connection is closed in the background", site)
 
 
 def tell_if_silent(cluster: Mapping[str, Any], site: str) -> None:

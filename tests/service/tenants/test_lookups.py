@@ -115,9 +115,11 @@ def test_a_costly_filter_with_a_look_up_is_suspended_alone(site, shop):
     other.subscribe("cheap", "/order[not(sx:lookup('credit', item/sku))]")
     operator.publish_many("shop", {f"o{n}": large_order(60 + n) for n in range(12)})
     assert (list(acme.suspended()), len(other.told("cheap"))) == (["costly"], 12)
+    site.settle()
+    (notice,) = acme.told("costly")
     acme.subscribe("costly", OVER)
     operator.publish("shop", "last", order("").payload)
-    assert acme.told("costly") == ["last"]
+    assert acme.told("costly") == [notice, "last"]
 
 
 def test_explain_and_the_console_show_the_value(site, shop):

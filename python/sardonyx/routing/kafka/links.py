@@ -230,5 +230,8 @@ class Link:
 
     def close(self) -> None:
         """Leave the neighbour's Kafka."""
+        clients.close_in_time(self._disconnect, self.neighbour)
+
+    def _disconnect(self) -> None:
         self._executor.shutdown()
         self._reader.close()

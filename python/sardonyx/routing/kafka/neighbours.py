@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sardonyx.kafka.clients import LOG
+from sardonyx.kafka.clients import LOG, close_in_time
 from sardonyx.routing import entries
 from sardonyx.routing.entries import Entries
 from sardonyx.routing.kafka.catalog import Catalog, TopicWatch
@@ -37,7 +37,7 @@ class Neighbour:
 
     def close(self) -> None:
         """Release the consumer."""
-        self._follower.close()
+        close_in_time(self._follower.close, self.name)
 
     def news(self) -> list[str]:
         """Read on; returns the sites of which it has a new, complete announcement."""
