@@ -31,7 +31,8 @@ timed = @mkdir -p $(REPORTS); timed() { local TIMEFORMAT="$(1): %0R s (CPU: %0U 
 
 # Tests start hundreds of processes, which should find bytecode even where the environment turns it off.
 # The threads of NumPy's OpenBLAS would spin in each of them.
-TESTING := PYTHONDONTWRITEBYTECODE= OPENBLAS_NUM_THREADS=1
+# A test that calls make must not inherit the parallel jobs of this one.
+TESTING := PYTHONDONTWRITEBYTECODE= OPENBLAS_NUM_THREADS=1 MAKEFLAGS= OVERLAP=
 PYTEST := $(TESTING) $(BIN)/python -m pytest
 # tests/support/scheduling.py forms the groups and orders them.
 GROUPED := --dist loadgroup --no-loadscope-reorder
@@ -121,7 +122,7 @@ $(SPARK_CLASSES): $(VENV)/.created | $(VENV)/.developing
 	$(call timed,archiving classes) $(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
 # Much of the release build uses one core, and many tests wait, so the stages overlap.
-test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (half an hour the first time on two cores)
+test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (up to an hour the first time on two cores)
 	@rm -rf $(REPORTS)
 	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types $(SPARK_CLASSES)
 	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test

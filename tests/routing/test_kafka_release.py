@@ -161,6 +161,7 @@ def test_spark_continues_with_its_open_joins(restored: Sites) -> None:
     assert process.poll() is None, restored.errors()
 
 
+@pytest.mark.filterwarnings("ignore:sardonyx.routing.kafka.clients is deprecated")  # the release's program uses it
 def test_the_release_can_read_what_is_written(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
     """On the release's topics, the same input leads to its records and offset metadata, with two headers more."""
     sites = Sites(tmp_path, cluster[0], scenario.LINKS, make="")

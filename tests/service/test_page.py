@@ -133,7 +133,9 @@ def test_backup_and_restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> None:
     async def scrape() -> str:
-        async with listening(new_service(tmp_path)) as client, client.get("/metrics") as response:
+        (tmp_path / "inbox").mkdir()
+        service = new_service(tmp_path, streams={"files": {"sources": [{"folder": tmp_path / "inbox"}]}})
+        async with listening(service) as client, client.get("/metrics") as response:
             return await response.text()
 
     named = set(re.findall(r"`(sardonyx_\w+)`", page("service-monitoring")))

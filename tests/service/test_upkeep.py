@@ -108,7 +108,7 @@ def test_counts_take_turns(opened: Open, monkeypatch: pytest.MonkeyPatch) -> Non
             await asyncio.gather(*(service.watch(learnt=True) for _ in range(3)))
             assert {each.match_count for each in service.subscriptions()} == {1}
             # Another process took over, and counts.
-            monkeypatch.setattr(type(service), "is_displaced", True)
+            monkeypatch.setattr(type(service.stages), "is_displaced", True)
             await service.publish(Document("2", "<a/>"))
             await service.log.catch_up()
             await service.watch(learnt=True)

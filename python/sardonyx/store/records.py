@@ -109,7 +109,7 @@ class StoredSubscription:
     def is_the_same(self, subscription: Subscription, wishes: Delivery, delay: timedelta | None) -> bool:
         """Whether registering this would change nothing."""
         seconds = None if delay is None else delay.total_seconds()
-        is_equal = self.matches_like(subscription) and (self.wishes, self.delay_seconds) == (wishes, seconds)
+        is_equal = (self.subscription, self.wishes, self.delay_seconds) == (subscription, wishes, seconds)
         return is_equal and self.suspended_at is None
 
 
