@@ -134,7 +134,8 @@ def test_backup_and_restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 def test_the_metrics_and_settings_that_the_pages_name_exist(tmp_path: Path) -> None:
     async def scrape() -> str:
         (tmp_path / "inbox").mkdir()
-        service = new_service(tmp_path, streams={"files": {"sources": [{"folder": tmp_path / "inbox"}]}})
+        streams = {"files": {"sources": [{"folder": tmp_path / "inbox"}]}}
+        service = Service(ServiceSettings(data=tmp_path / "data", streams=streams))
         async with listening(service) as client, client.get("/metrics") as response:
             return await response.text()
 

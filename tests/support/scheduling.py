@@ -72,7 +72,8 @@ def record(reports: list[str]) -> None:
     seconds = Counter[str]()
     for report in reports:
         for case in ElementTree.parse(report).iter("testcase"):
-            seconds[case.attrib["file"]] += float(case.attrib["time"])
+            if "file" in case.attrib:  # the test of a crashed worker has none
+                seconds[case.attrib["file"]] += float(case.attrib["time"])
     long = {file: round(total) for file, total in sorted(seconds.items()) if total > _SHORT_SECONDS}
     DURATIONS.write_text(json.dumps(long, indent=0) + "\n")
 
