@@ -130,7 +130,7 @@ class Service(Account, OldService):
         return await self.stages.publishing.accept(documents)
 
     def free_bytes(self) -> int:
-        """Free space on the disk of the data folder, at most 20 ms old."""
+        """Free space on the disk of the data folder, at most a second old."""
         return self.stages.publishing.free_bytes()
 
     def refresh(self, prefixes: Iterable[str] = ()) -> None:

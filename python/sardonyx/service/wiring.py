@@ -58,8 +58,6 @@ class Stages:
             is_in_data_folder=settings.store is None,
             notification_ids=settings.broker.notification_ids,
         )
-        self.identity = store.identity[:12]
-        """Tells it from other services on one Kafka; a standby has the same."""
         self.claim = None if lock is None else Claim(store, settings.data, lock)
         search.prepare(store)
 
@@ -70,6 +68,7 @@ class Stages:
         self.intake = Intake(store, settings, self.publishing)
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
+        self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
         self.metrics.watch(self.supervisor.runners)

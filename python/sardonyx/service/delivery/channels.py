@@ -96,7 +96,7 @@ class Sender:
             return 0  # sending will say why
 
     async def send(self, kind: Any, **content: Any) -> Attempt:
-        """Send a `OutgoingMessage` of some kind and content. Whatever goes wrong is in the attempt."""
+        """Send an `OutgoingMessage` of some kind and content. Whatever goes wrong is in the attempt."""
         message = OutgoingMessage(kind, self._endpoint, self._channels.context.clock.now(), **content)
         if not self._may_receive and kind != "confirmation":
             state = "unsubscribed" if self._endpoint.row.confirmation == "unsubscribed" else "not confirmed yet"

@@ -9,6 +9,7 @@ from typing import Any
 from sardonyx.broker import Broker
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
+from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.recipients import Recipients
 from sardonyx.service.publishing.references import References
@@ -29,10 +30,10 @@ class DelayedMatching:
     """Applies the areas, references and quotas of immediate matching. Thread-safe; its methods block."""
 
     def __init__(
-        self, population: LiveSubscriptions, tenants: Tenants, notices: Notices, settings: BrokerSettings,
+        self, population: LiveSubscriptions, tenants: Tenants, notices: Notices, clock: Clock, settings: BrokerSettings,
         result_copies_bytes: int | None,
     ) -> None:  # fmt: skip
-        self._population, self._tenants, self._notices = population, tenants, notices
+        self._population, self._tenants, self._notices, self._clock = population, tenants, notices, clock
         self._settings, self._copies_bytes = settings, result_copies_bytes
 
     def match_waiting(self) -> None:
@@ -60,7 +61,7 @@ class DelayedMatching:
             return FairMatcher(broker, self._tenants, withhold, stored_id, counts)
 
         def suspend(transaction: Any, due: dict[str, str]) -> None:
-            suspension.suspend(transaction, due, self._notices.clock.now(), version)
+            suspension.suspend(transaction, due, self._clock.now(), version)
 
         quota = StorageQuota(self._tenants, self._copies_bytes, suspend, is_backlog=True) if self._tenants else None
         match(

@@ -28,7 +28,7 @@ class Notices:
     """Takes stored ids. Saying the same again does nothing. For the event loop."""
 
     def __init__(self, store: Store, tenants: Tenants, clock: Clock, publish: Publish) -> None:
-        self._store, self._tenants, self.clock, self._publish = store, tenants, clock, publish
+        self._store, self._tenants, self._clock, self._publish = store, tenants, clock, publish
         self._reporting = asyncio.Lock()
         self.has_suspensions = True
         """Whether a suspension may be unreported; any thread may set it."""
@@ -55,7 +55,7 @@ class Notices:
         It blocks, and takes effect at the next `Publishing.refresh`, which the publishing thread cannot wait for.
         """
         with self._store.writing() as connection:
-            suspension.suspend(connection, reasons, self.clock.now(), up_to_version)
+            suspension.suspend(connection, reasons, self._clock.now(), up_to_version)
         self.has_suspensions = True
 
     async def report_suspensions(self) -> None:
@@ -94,7 +94,7 @@ class Notices:
         about = {"kind": "subscription-suspended", "subscription": name}
         await self._say(owner, about, first.since, text, list(told.values()))
         names = [each.subscription_id for each in group]
-        await asyncio.to_thread(suspension.mark_told, self._store, names, self.clock.now())
+        await asyncio.to_thread(suspension.mark_told, self._store, names, self._clock.now())
 
     async def _say(
         self, owner: Owner, about: dict[str, str], since: datetime, text: str, subscription_ids: Sequence[str]

@@ -10,6 +10,7 @@ from itertools import accumulate
 
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
+from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.batch import Batch
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.identity import Incoming
@@ -60,11 +61,11 @@ class Publisher:
 
     def __init__(
         self, population: LiveSubscriptions, tenants: Tenants, joins: OperatorJoins, tenant_joins: TenantJoins,
-        delayed: DelayedMatching, notices: Notices, result_copies_bytes: int | None, on_commit: OnCommit,
+        delayed: DelayedMatching, notices: Notices, clock: Clock, result_copies_bytes: int | None, on_commit: OnCommit,
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
         self._joins, self._tenant_joins, self._delayed, self._notices = joins, tenant_joins, delayed, notices
-        self._suspender = Suspender(population.index, tenant_joins, notices.clock)
+        self._suspender = Suspender(population.index, tenant_joins, clock)
         self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
         self._fair_notices = FairMatcher(population.broker, tenants, self._suspender.withhold, only_filters=True)
         self._with_lookups = population.with_lookups

@@ -56,13 +56,14 @@ class Publishing:
         copies_bytes = _RESULT_COPIES_BYTES if limit is None and settings.store is None else limit
         self.population = population = LiveSubscriptions(store, settings)
         self.notices = Notices(store, tenants, clock, self._enqueue)
-        self.delayed = DelayedMatching(population, tenants, self.notices, settings.broker, copies_bytes)
+        self.delayed = DelayedMatching(population, tenants, self.notices, clock, settings.broker, copies_bytes)
         self.tenant_joins = TenantJoins(store, tenants, clock)
         self.joins = OperatorJoins(store, population.index, settings.data / "joins", settings.keep_days, clock.now)
         self.joins.restore()
         self._publisher = Publisher(
-            population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, copies_bytes, on_commit
-        )
+            population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, clock, copies_bytes,
+            on_commit,
+        )  # fmt: skip
         self._following, self._followed = threading.Lock(), population.index.version
         self._last_arrival = clock.now() - _TICK
         self._free, self._free_until = 0, 0.0

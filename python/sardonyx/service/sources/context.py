@@ -37,6 +37,11 @@ class Shared:
         pool: _T = self._pools[make]
         return pool
 
+    @property
+    def service_id(self) -> str:
+        """Tells the service from others on one message broker. A standby has the same id."""
+        return self.store.identity[:12]
+
     async def aclose(self) -> None:
         """Close the pools."""
         while self._pools:
@@ -65,7 +70,7 @@ class Context:
     @property
     def service_id(self) -> str:
         """Tells the service from others. A standby has the same id."""
-        return self.shared.store.identity[:12]
+        return self.shared.service_id
 
     @property
     def marks(self) -> Mapping[str, str]:
