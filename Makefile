@@ -108,10 +108,14 @@ images: browser install ## take the pictures in docs/images/ again
 demo: java $(VENV)/.installed ## run the Spark pipeline over real astronomical alerts and show what came of it
 	$(BIN)/sardonyx demo
 
+# On Linux, Zig links against the symbols of glibc 2.17, whatever this machine has.
+PORTABLE := $(if $(filter Linux,$(shell uname -s)),--zig --compatibility manylinux2014)
+
 # The environment to try it in is new, so that the wheel is known to bring or name all that it needs.
-wheel: $(VENV)/.created ## build one wheel in dist/ for all Pythons from 3.11 on, which pip installs without Rust, and try it
+wheel: $(VENV)/.created ## build a portable wheel in dist/ for all Pythons from 3.11 on, which pip installs without Rust, and try it
 	rm -rf dist
-	$(BIN)/maturin build --release --locked --out dist
+	$(if $(PORTABLE),$(PIP_INSTALL) ziglang)
+	PATH="$(abspath $(BIN)):$$PATH" MAKEFLAGS= $(BIN)/maturin build --release --locked $(PORTABLE) --out dist
 	$(PYTHON) -m venv dist/try
 	dist/try/bin/python -m pip install --quiet dist/*.whl
 	dist/try/bin/sardonyx --version

@@ -68,10 +68,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - uses: PyO3/maturin-action@v1
-        with:
-          args: --release --locked --out dist
-          manylinux: "2_28"
+      - run: make PYTHON=python wheel
       - name: Try the wheel
         run: |
           python -m pip install dist/*.whl
@@ -82,3 +79,29 @@ jobs:
           name: wheel-${{ matrix.runner }}
           path: dist/*.whl
           if-no-files-found: error
+
+  # Artifacts expire, so a tag gets a release that keeps its wheels.
+  release:
+    if: github.ref_type == 'tag' && github.event_name == 'push'
+    needs: [test, wheel]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: wheel-*
+          merge-multiple: true
+          path: dist
+      - name: Attach the wheels to the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          for wheel in dist/*.whl; do
+            [[ $wheel == "dist/sardonyx-${GITHUB_REF_NAME#v}-"* ]] || { echo "$wheel is not of $GITHUB_REF_NAME" >&2; exit 1; }
+          done
+          gh release view "$GITHUB_REF_NAME" >/dev/null ||
+            gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md and docs/upgrading.md."
+          gh release upload "$GITHUB_REF_NAME" dist/*.whl --clobber

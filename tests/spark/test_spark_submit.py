@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -38,7 +39,8 @@ finally:
 @pytest.mark.soak
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(repository, shared, tmp_path):
+@pytest.mark.parametrize("executors", ["installed", "archive"])
+def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(repository, shared, tmp_path, executors):
     wheels = list(repository.glob("dist/sardonyx-*.whl"))
     assert len(wheels) == 1, "`make wheel` builds the wheel that this test installs"
     venv, alerts = tmp_path / "venv", shared / "data" / "docs" / "voevent"
@@ -63,14 +65,25 @@ def test_real_alerts_on_a_submitted_cluster_give_the_notifications_of_a_broker(r
         "eventLog.rolling.enabled": "false",
     }
     command = [venv / "bin" / "spark-submit", "--master", MASTER]
+    if executors == "archive":
+        packing = [venv / "bin" / "sardonyx", "archive", wheels[0]]
+        advice = subprocess.run(packing, cwd=tmp_path, env=installing, check=True, stdout=subprocess.PIPE, text=True)
+        command += shlex.split(advice.stdout)[1:-1]
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "bare"], check=True, env=installing)
+        configuration["pyspark.python"] = tmp_path / "bare" / "bin" / "python"
+        configuration["pyspark.driver.python"] = venv / "bin" / "python"
     command += [f"--conf=spark.{name}={value}" for name, value in configuration.items()]
     environment |= {"PATH": f"{venv / 'bin'}{os.pathsep}{os.environ['PATH']}", "SPARK_LOCAL_IP": "127.0.0.1"}
     command += ["job.py", "run", "--config", "pipeline.yaml"]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == codes.REFUSED, done.stdout[-3000:] + done.stderr[-3000:]  # one subscription is
 
-    (imported,) = set((tmp_path / "imported").read_text().splitlines())
-    assert imported.startswith(str(venv))
+    on_driver, *on_executors = (tmp_path / "imported").read_text().splitlines()
+    assert on_driver.startswith(str(venv))
+    if executors == "archive":
+        assert {place.endswith("/libraries/sardonyx/__init__.py") for place in on_executors} == {True}
+    else:
+        assert set(on_executors) == {on_driver}
     (log,) = (tmp_path / "events").glob("app-*")
     events = [json.loads(line) for line in log.read_text().splitlines()]
     properties = next(event["Spark Properties"] for event in events if "Spark Properties" in event)

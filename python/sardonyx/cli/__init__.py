@@ -12,6 +12,7 @@ import click
 
 from sardonyx import __version__
 from sardonyx.cli import codes
+from sardonyx.cli.archive import archive
 from sardonyx.cli.check import check
 from sardonyx.cli.demo import demo
 from sardonyx.cli.explain import explain
@@ -75,5 +76,6 @@ def main() -> None:
     """
 
 
-for command in (match, explain, check, index, run, relational, route, serve, backup, restore, workload, demo):
+_COMMANDS = (match, explain, check, index, run, archive, relational, route, serve, backup, restore, workload, demo)
+for command in _COMMANDS:
     main.add_command(command)
