@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -44,5 +45,9 @@ def test_batches(cluster: tuple[str, kafka.Line], tmp_path: Path, monkeypatch: p
     assert "batch 1 is skipped" in caplog.text
     writer.write(Rows(), 0)
     assert "batch 0 is skipped" in caplog.text
-    until(lambda: len(admin.read("batches")) >= 4, "both batches")
-    assert [(one.key(), one.value()) for one in admin.read("batches")] == [(b"1", b"one"), (b"2", None)] * 2
+
+    on_server = pickle.loads(pickle.dumps(writer))  # as Spark Connect sends the function of `foreachBatch`
+    on_server.write(Rows(), 1)
+    on_server.write(Rows(), 2)
+    until(lambda: len(admin.read("batches")) >= 6, "all batches")
+    assert [(one.key(), one.value()) for one in admin.read("batches")] == [(b"1", b"one"), (b"2", None)] * 3

@@ -8,20 +8,21 @@ import subprocess
 import sys
 
 import pytest
+from tests.support.servers import spark_connect
 
-pytest.importorskip("pyspark")
+from sardonyx.cli import codes
 
 PROGRAM = """
 import json, os, sys
-from pyspark import SparkFiles
+import pyspark
 from pyspark.sql import SparkSession, functions as sf
 from sardonyx import Subscription
-from sardonyx.spark import dead_letter_rows, join, match_each_batch, matcher, notification_rows
+from sardonyx.spark import dead_letter_rows, join, local_session, match_each_batch, matcher, notification_rows
+from sardonyx.spark import record_rows
 
 builder = SparkSession.builder
-builder = builder.remote("local[2]") if sys.argv[1] == "connect" else builder.master(sys.argv[1])
-spark = builder.getOrCreate()
-folders = sf.udf(lambda number: os.path.abspath(SparkFiles.getRootDirectory()))
+spark = local_session() if sys.argv[1] == "connect" else builder.master(sys.argv[1]).getOrCreate()
+folders = sf.udf(lambda number: os.path.abspath(pyspark.SparkFiles.getRootDirectory()))
 documents = spark.range(0, 40, 1, 4).selectExpr("id", "if(id % 10 = 9, '<a', concat('<a>', id, '</a>')) AS payload")
 double = Subscription("double", "for $a in /a where $a > 37 return <r>{2 * $a}</r>", "xquery")
 follows = Subscription("follows", "//a->x[text()->v] JOIN{v = w, INF} //a->y[text()->w]", "xscl")
@@ -54,7 +55,13 @@ if sys.argv[1] == "connect":
     stream = spark.readStream.option("maxFilesPerTrigger", 1).json(f"{here}/in", "id long, payload string")
     writer = stream.writeStream.foreachBatch(each).option("checkpointLocation", f"{here}/state")
     writer.trigger(availableNow=True).start().awaitTermination()
+    with open("dump.xml", "w") as file:
+        file.write("<all><a>1</a><a>2</a></all>")
+    dumps = spark.read.format("binaryFile").load(f"{here}/dump.xml").select("path")
+    records = [bytes(row.payload).decode() for row in record_rows(dumps, "a").collect()]
+    print(json.dumps({"records": records, "join_stats": each.join_stats, "problem": each.problem}))
 print(json.dumps({
+    "has_jvm": hasattr(pyspark, "SparkContext"),
     "sql": spark.sql("SELECT small('<a>1</a>', 1).notifications.subscription_id").first()[0],
     "small": [row.id for row in notification_rows(matched, "small").orderBy("id").collect()],
     "large": [[row.id, row.result] for row in notification_rows(matched, "large").orderBy("id", "result").collect()],
@@ -62,26 +69,58 @@ print(json.dumps({
                    payload="payload", document_id="id").where("error IS NULL").count(),
     "errors": [row.id for row in dead_letter_rows(matched, "large").orderBy("id").collect()],
     "folders": [row[0] for row in documents.select(folders("id")).distinct().collect()],
-    "driver": None if sys.argv[1] == "connect" else SparkFiles.getRootDirectory(),
+    "driver": None if sys.argv[1] == "connect" else pyspark.SparkFiles.getRootDirectory(),
 }))
 spark.stop()
 """
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("master", ["local-cluster[2,1,1100]", "connect"])
-def test_the_index_travels_with_the_session(tmp_path, master):
-    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
-    done = subprocess.run(
-        [sys.executable, "-c", PROGRAM, master],
-        cwd=tmp_path,
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=280,
-    )
+CLASSIC_ONLY = """
+import pkgutil, importlib, pytest
+import sardonyx.spark
+from sardonyx import SettingsError
+from sardonyx.spark import PipelineSettings, local_session, run_pipeline, skipped_files
+from sardonyx.spark.sites.runner import SparkRunner
+
+for module in pkgutil.walk_packages(sardonyx.spark.__path__, "sardonyx.spark."):
+    if module.name != "sardonyx.spark.broadcast":
+        importlib.import_module(module.name)
+settings = PipelineSettings(source="in", subscriptions="queries.txt")
+calls = [
+    lambda: run_pipeline(settings),  # before there is a session
+    lambda: run_pipeline(settings, spark=local_session()),
+    lambda: skipped_files(local_session().range(1)),
+    lambda: SparkRunner(None, "state"),
+]
+for call in calls:
+    with pytest.raises(SettingsError, match="needs the JVM of a classic Spark session, which Spark Connect does not"):
+        call()
+"""
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with spark_connect.running(tmp_path_factory.mktemp("connect")) as address:
+        yield address
+
+
+def client_variables(client):
+    path = [str(spark_connect.thin_client())] if client == "pyspark-client" else []
+    return {"PYTHONPATH": os.pathsep.join([*path, os.environ.get("PYTHONPATH", "")])}
+
+
+def python(folder, variables, *arguments):
+    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1", **variables}
+    command = [sys.executable, *arguments]
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=280)
+
+
+def answers(done):
+    """What `PROGRAM` printed, after the checks that hold for every kind of session."""
     assert done.returncode == 0, done.stderr[-3000:]
-    said = json.loads(done.stdout.splitlines()[-1])
+    said = {}
+    for line in done.stdout.splitlines():
+        said |= json.loads(line) if line.startswith("{") else {}
     assert said["small"] == [0, 1, 2, 3, 4]
     assert said["large"] == [[35, None], [36, None], [37, None], [38, None], [38, "<r>76</r>"]]
     # With every 3 a 2, these are equal: 2 and 3, 12 and 13, and 22, 23, 32 and 33 and others; each pair in both orders.
@@ -89,8 +128,37 @@ def test_the_index_travels_with_the_session(tmp_path, master):
     assert said["joined"] == sum(texts.count(text) - 1 for text in texts) > 10
     assert said["errors"] == [9, 19, 29, 39]
     assert said["sql"] == ["small"]
-    if master == "connect":
-        assert (tmp_path / "streamed").read_text().splitlines() == ["0 first", "0", "1 second", "1 follows follows"]
-    else:
-        assert len(said["folders"]) == 2, "each executor has a folder of its own"
-        assert said["driver"] not in said["folders"]
+    return said
+
+
+@pytest.mark.slow
+def test_the_index_travels_to_separate_executors(tmp_path):
+    said = answers(python(tmp_path, {}, "-c", PROGRAM, "local-cluster[2,1,1100]"))
+    assert len(said["folders"]) == 2, "each executor has a folder of its own"
+    assert said["driver"] not in said["folders"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("client", ["pyspark-client", "pyspark"])
+def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
+    said = answers(python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", PROGRAM, "connect"))
+    assert said["has_jvm"] == (client == "pyspark")
+    assert (tmp_path / "streamed").read_text().splitlines() == ["0 first", "0", "1 second", "1 follows follows"]
+    assert said["records"] == ["<a>1</a>", "<a>2</a>"]
+    assert (said["join_stats"]["join_state_documents"], said["problem"]) == (2, None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("client", ["pyspark-client", "pyspark"])
+def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
+    done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
+    assert done.returncode == 0, done.stderr[-3000:]
+
+
+def test_the_client_without_a_server_says_what_is_missing(tmp_path):
+    variables = client_variables("pyspark-client")
+    done = python(tmp_path, variables, "-m", "sardonyx", "run", "--source", "in", "-s", "queries.txt")
+    assert done.returncode == codes.FAILED
+    assert "with the package pyspark instead of pyspark-client" in done.stderr
+    done = python(tmp_path, variables, "-c", "from sardonyx.spark import local_session; local_session()")
+    assert "SettingsError: pyspark-client cannot start Spark. Set SPARK_REMOTE" in done.stderr

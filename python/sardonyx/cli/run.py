@@ -25,16 +25,20 @@ if TYPE_CHECKING:
 
 
 def load_spark() -> Any:
-    """The Spark part of the package; raises `MissingExtraError` where PySpark or Java is not installed."""
+    """The Spark part of the package.
+
+    Raises `MissingExtraError` where PySpark or Java is not installed, and `SettingsError` on Spark Connect.
+    """
     try:
         import pyspark  # noqa: F401  the part loads it lazily, and here is the place to say what is missing
 
         from sardonyx import spark
-        from sardonyx.spark.portability import OLDEST_JAVA
+        from sardonyx.spark.portability import OLDEST_JAVA, require_classic
     except ModuleNotFoundError as error:
         raise MissingExtraError(
             f"this needs {error.name}, which is not installed: pip install 'sardonyx[spark]'"
         ) from None
+    require_classic("this command")
     if (missing := java.problem(OLDEST_JAVA)) is not None:
         raise MissingExtraError(missing)
     return spark
@@ -43,8 +47,9 @@ def load_spark() -> Any:
 @contextmanager
 def spark_failures() -> Iterator[None]:
     """Errors of Spark end a command with their message."""
-    from py4j.protocol import Py4JError
     from pyspark.errors import PySparkException
+
+    from sardonyx.spark.portability import Py4JError
 
     try:
         yield

@@ -12,7 +12,6 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
-from py4j.protocol import Py4JError
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
@@ -25,6 +24,7 @@ from sardonyx.compat.spark_sources import empty_documents, read_documents, strea
 from sardonyx.errors import SardonyxError, SettingsError
 from sardonyx.spark.pipeline.results import read_results
 from sardonyx.spark.pipeline.runner import BatchReport, Hooks, run_documents
+from sardonyx.spark.portability import Py4JError, require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.each_batch import EachBatch
 
@@ -50,6 +50,7 @@ class _Run(Hooks):
 
     def __init__(self, config: PipelineConfig, on_progress: Any = None, spark: SparkSession | None = None) -> None:
         self._config, self._on_progress = config, on_progress or (lambda _: None)
+        require_classic("a pipeline", spark)
         self._spark = spark or local_session(config.cores, settings=config.spark)
         self._totals, self._pending = Totals(), deque[Progress]()
         self._each: EachBatch | None = None

@@ -10,12 +10,15 @@ import uuid
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from pyspark import Accumulator, AccumulatorParam, SparkContext
+from pyspark import Accumulator, AccumulatorParam
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.portability import is_connect
+
+if TYPE_CHECKING:
+    from pyspark import SparkContext
 
 __all__ = ["collector", "logging_on_driver"]
 

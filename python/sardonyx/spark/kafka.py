@@ -39,9 +39,14 @@ class KafkaWriter:
         self._topic = topic
         self._settings = {"allow.auto.create.topics": True, **settings}
         self._name = f"sardonyx-{checkpoint_id(open_folder(checkpoint, 'the checkpoint of KafkaWriter'))}"
-        self._group = clients.consumer(settings, self._name)
+        self._group_settings = dict(settings)
+        self._group: clients.Consumer | None = clients.consumer(settings, self._name)
         # What a former process left open is undone.
         self._producer: clients.Producer | None = clients.producer(self._settings, self._name)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Spark Connect sends the function of `foreachBatch` to its server, where the first `write` connects anew."""
+        return vars(self) | {"_group": None, "_producer": None}
 
     def write(self, rows: DataFrame, batch_id: int) -> None:
         """Write rows with the columns `key` and `value`, unless this batch is in Kafka already.
@@ -54,6 +59,8 @@ class KafkaWriter:
 
         if self._producer is None:
             self._producer = clients.producer(self._settings, self._name)
+        if self._group is None:
+            self._group = clients.consumer(self._group_settings, self._name)
         written = committed(self._group, self._topic, [0])[0].offset
         if written > batch_id:
             clients.LOG.warning(
@@ -75,6 +82,7 @@ class KafkaWriter:
 
         producer, self._producer = self._producer, None  # it may be unusable after a failure
         assert producer is not None
+        assert self._group is not None
         try:
             with clients.transaction(producer):
                 for key, value in rows:

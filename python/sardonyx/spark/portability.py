@@ -7,24 +7,37 @@ from typing import Any
 
 import pyarrow as pa
 import pyspark
+from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import StructType, TimestampType
 
-from sardonyx.errors import MissingExtraError
+from sardonyx.errors import MissingExtraError, SettingsError
+
+try:
+    from py4j.protocol import Py4JError
+except ModuleNotFoundError:  # `pyspark-client` has no JVM to call
+
+    class Py4JError(Exception):  # type: ignore[no-redef]
+        """Never raised."""
+
 
 __all__ = [
     "HAS_ARROW_UDF",
+    "HAS_JVM",
     "OLDEST_JAVA",
     "SCALA",
     "SPARK",
+    "Py4JError",
     "add_file",
     "from_arrow",
     "in_session",
     "is_connect",
+    "require_classic",
     "to_arrow",
     "try_timestamp",
+    "uses_connect",
 ]
 
 SPARK = tuple(map(int, pyspark.__version__.split(".")[:2]))
@@ -40,10 +53,31 @@ SCALA = "2.13" if SPARK >= (4, 0) else "2.12"
 HAS_ARROW_UDF = hasattr(sf, "arrow_udf")
 """From 4.1 on. Before, columns pass through `sardonyx.spark.pandas_bridge`."""
 
+HAS_JVM = hasattr(pyspark, "SparkContext")
+"""False for `pyspark-client`, which has only Spark Connect: no `SparkContext`, `SparkFiles` or `Broadcast`."""
+
 
 def is_connect(spark: SparkSession) -> bool:
     """Whether a session is one of Spark Connect, which has no `SparkContext` and no JVM."""
     return type(spark).__module__.startswith("pyspark.sql.connect")
+
+
+def uses_connect() -> bool:
+    """Whether this process has, or will get, a session of Spark Connect."""
+    try:
+        return is_connect(SparkSession.active())
+    except PySparkRuntimeError:
+        return not HAS_JVM or "SPARK_REMOTE" in os.environ
+
+
+def require_classic(what: str, spark: SparkSession | None = None) -> None:
+    """Raise `SettingsError` if the session, by default that of this process, is one of Spark Connect."""
+    if uses_connect() if spark is None else is_connect(spark):
+        remedy = "without SPARK_REMOTE" if HAS_JVM else "with the package pyspark instead of pyspark-client"
+        raise SettingsError(
+            f"{what} needs the JVM of a classic Spark session, which Spark Connect does not offer. Run it with "
+            f"spark-submit, or {remedy}. On Spark Connect, use `matcher`, `join` and `match_each_batch`"
+        )
 
 
 def add_file(spark: SparkSession, path: str) -> None:

@@ -13,9 +13,13 @@ from importlib.resources import as_file, files
 from itertools import pairwise
 from weakref import WeakSet
 
-from pyspark import SparkConf, SparkContext
+import pyspark
+from pyspark import SparkConf
 from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import SparkSession
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark.portability import uses_connect
 
 __all__ = ["SETTINGS", "local_session"]
 
@@ -69,6 +73,7 @@ def local_session(
 
     A session that other code started is returned unchanged. Under `spark-submit`, its master and configuration apply,
     and `settings` (Spark's own) only add to them. The logger `sardonyx` names `settings` that were not applied.
+    With `SPARK_REMOTE`, it connects to that Spark Connect server; `pyspark-client` raises `SettingsError` without it.
 
     Otherwise the session is local: `cores` is the number of parallel tasks, `driver_memory` the memory of the
     whole JVM, and `settings` override `SETTINGS`. The workers use this Python interpreter, and the loopback address.
@@ -78,9 +83,11 @@ def local_session(
     try:
         session = SparkSession.active()
     except PySparkRuntimeError:
-        if SparkContext._active_spark_context is not None or "PYSPARK_GATEWAY_PORT" in os.environ:
-            SparkContext._ensure_initialized()
-            context = SparkContext._active_spark_context
+        if uses_connect():
+            session = _connect(settings)
+        elif pyspark.SparkContext._active_spark_context is not None or "PYSPARK_GATEWAY_PORT" in os.environ:
+            pyspark.SparkContext._ensure_initialized()
+            context = pyspark.SparkContext._active_spark_context
             session = _start(settings | dict((SparkConf() if context is None else context.getConf()).getAll()))
         else:
             session = _launch(cores, {"spark.app.name": app_name, "spark.driver.memory": driver_memory}, settings)
@@ -95,6 +102,16 @@ def local_session(
     if ignored := [name for name, value in settings.items() if session.conf.get(name, None) != value]:
         _LOG.warning("Spark was configured elsewhere, so these settings are not applied: %s", ", ".join(ignored))
     return session
+
+
+def _connect(settings: dict[str, str]) -> SparkSession:
+    """A session on the Spark Connect server that `SPARK_REMOTE` names."""
+    if "SPARK_REMOTE" not in os.environ:
+        raise SettingsError(
+            "pyspark-client cannot start Spark. Set SPARK_REMOTE to a Spark Connect server, such as "
+            "sc://localhost:15002, or install the package pyspark instead"
+        )
+    return SparkSession.builder.config(map=dict(settings)).getOrCreate()
 
 
 def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> SparkSession:

@@ -13,17 +13,18 @@ import threading
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark import Broadcast, SparkFiles
 
 from sardonyx import _core
-from sardonyx.spark.broadcast import broadcast_file
 from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
 
 __all__ = ["OUTPUT_BYTES", "IndexReference", "row_bytes", "spans", "structs"]
 
@@ -62,6 +63,11 @@ class IndexReference:
 
     def path(self) -> AbstractContextManager[str]:
         """The saved index on this host, to be mapped within the block."""
+        # Workers have these, but a client of Spark Connect that imports this module may not.
+        from pyspark import SparkFiles
+
+        from sardonyx.spark.broadcast import broadcast_file
+
         return nullcontext(SparkFiles.get(self.file)) if self.broadcast is None else broadcast_file(self.broadcast)
 
     def index(self) -> _core.Index:

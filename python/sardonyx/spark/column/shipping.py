@@ -9,17 +9,21 @@ import threading
 from collections import deque
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 from weakref import WeakSet, finalize
 
-from pyspark import SparkContext
 from pyspark.sql import SparkSession
 
 from sardonyx.generations import Generation
 from sardonyx.settings import Limits
-from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast
 from sardonyx.spark.portability import add_file, is_connect
 from sardonyx.spark.worker import IndexReference
 from sardonyx.system.storage.copies import TemporaryPath
+
+if TYPE_CHECKING:
+    from pyspark import SparkContext
+
+    from sardonyx.spark.broadcast import FileBroadcast
 
 __all__ = ["ShippedIndex"]
 
@@ -72,6 +76,8 @@ class ShippedIndex:
         return self._reference
 
     def _broadcast_in(self, context: SparkContext) -> FileBroadcast | None:
+        from sardonyx.spark.broadcast import FileBroadcast, largest_broadcast  # `pyspark-client` has no broadcasts
+
         _destroy_retired()
         if self._broadcast is None or self._broadcast.context is not context:
             if (size := os.path.getsize(self._file)) > largest_broadcast(context):

@@ -15,7 +15,6 @@ from urllib.parse import urlsplit
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from py4j.protocol import Py4JError
 from pyspark import Accumulator
 from pyspark.sql import DataFrame
 from pyspark.sql.types import BinaryType, LongType, StringType, StructField, StructType
@@ -28,7 +27,7 @@ from sardonyx.settings import Limits
 from sardonyx.spark.accumulators import logging_on_driver
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import ListedFile, chunk_rows, reassembled
-from sardonyx.spark.portability import is_connect
+from sardonyx.spark.portability import Py4JError, is_connect
 from sardonyx.spark.schemas import REASON, arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.system.growing import wait_for_writer

@@ -34,6 +34,7 @@ from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 from sardonyx.spark.pipeline.writing import Sink, open_sink
+from sardonyx.spark.portability import require_classic
 from sardonyx.spark.schemas import JOINED
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
@@ -118,6 +119,7 @@ def run_pipeline(
     """
     _defaults(settings)  # refuses an unknown profile before the JVM starts
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
+    require_classic("a pipeline", spark)
     session = spark or local_session(settings.cores, settings=state_store | settings.spark)
     opens_files = settings.source.format == "binaryFile" and settings.source.is_read_by_tasks
     opened = OpenedFiles(session) if opens_files and settings.checkpoint is not None else None

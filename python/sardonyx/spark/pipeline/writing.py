@@ -8,7 +8,6 @@ import re
 from collections.abc import Mapping
 from dataclasses import asdict
 
-from py4j.protocol import Py4JError
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
@@ -17,6 +16,7 @@ from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.results import Owner, outcome_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
 __all__ = ["Sink", "kafka_record_bytes", "open_sink"]

@@ -19,9 +19,7 @@ from typing import Any
 
 import pyarrow as pa
 import pyspark
-from py4j.protocol import Py4JError
 from pyspark.errors import PySparkException
-from pyspark.java_gateway import ensure_callback_server_started
 from pyspark.sql import DataFrame
 
 from sardonyx.broker import Broker
@@ -47,7 +45,7 @@ from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.kafka import checkpoint_id
-from sardonyx.spark.portability import SCALA, to_arrow
+from sardonyx.spark.portability import SCALA, Py4JError, require_classic, to_arrow
 from sardonyx.spark.session import local_session
 from sardonyx.spark.sites.checkpoint import SiteCheckpoint
 from sardonyx.spark.sites.indexes import LatestIndex
@@ -93,8 +91,10 @@ class SparkRunner:
     def __init__(self, settings: SiteSettings, checkpoint: str | Path, trigger_s: float = 1.0) -> None:
         """`checkpoint` is the path or URI of a folder, `trigger_s` the time between batches in seconds.
 
-        Raises `SettingsError` for a URI that Spark cannot open, and for the folder of another site or stream.
+        Raises `SettingsError` on Spark Connect, for a URI that Spark cannot open, and for the folder of another site
+        or stream.
         """
+        require_classic("a site on Spark")
         self.settings = settings
         self._routed = Progress()
         self._matched_before: Counter[str] = Counter()
@@ -179,6 +179,8 @@ class SparkRunner:
 
         The Kafka clients of many neighbours take all of these, so Spark goes first; its first Python task connects.
         """
+        from pyspark.java_gateway import ensure_callback_server_started
+
         ensure_callback_server_started(self._spark.sparkContext._gateway)  # type: ignore[no-untyped-call]
         self._spark.range(0, 1, 1, 1).mapInArrow(lambda batches: batches, "id long").collect()
 

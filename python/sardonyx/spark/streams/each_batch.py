@@ -23,6 +23,7 @@ from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
 from sardonyx.spark.joins.buckets.stream import BucketJoins
 from sardonyx.spark.joins.state import oldest_batch
+from sardonyx.spark.portability import is_connect, uses_connect
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
 from sardonyx.spark.streams.own_readers import OwnReaders
@@ -33,6 +34,7 @@ __all__ = ["EachBatch", "match_each_batch"]
 _LOG = logging.getLogger("sardonyx")
 
 _PINNED = "__sardonyx_arrival"
+_STATUS = "sardonyx-status.json"
 
 Write = Callable[[DataFrame, int], None]
 
@@ -162,14 +164,26 @@ class EachBatch:
         self._column: tuple[tuple[Matcher, SparkSession], Column] | None = None
         self._population: Population | None = None
         self.matcher: Matcher | None = None
-        """What matched the last batch."""
-        self.problem: str | None = None
-        """Why changed subscriptions could not be read for it."""
+        """What matched the last batch. On Spark Connect only the server knows."""
+        self._problem: str | None = None
+        self._is_remote = uses_connect() if spark is None else is_connect(spark)
+        """Spark Connect runs a copy of this object on its server, which leaves its status in the checkpoint."""
+
+    @property
+    def problem(self) -> str | None:
+        """Why changed subscriptions could not be read for the last batch."""
+        return self._remote_status().get("problem") if self._is_remote else self._problem
 
     @property
     def join_stats(self) -> Mapping[str, int | None]:
         """Join statistics (docs/internals/joins.md) and `watermark_us` after the last batch; empty without joins."""
+        return self._remote_status().get("join_stats", {}) if self._is_remote else self._join_stats()
+
+    def _join_stats(self) -> Mapping[str, int | None]:
         return {} if self._joins is None else self._joins.stats
+
+    def _remote_status(self) -> dict[str, Any]:
+        return self._home.read_json(_STATUS) or {}
 
     def attach(self, documents: DataFrame) -> DataStreamWriter:
         """`documents.writeStream.foreachBatch(self)`, with the stateful operator if joins run on the executors.
@@ -188,6 +202,8 @@ class EachBatch:
         if self._readers is not None:
             self._readers.check(batch.sparkSession)
         self._process(batch, batch_id)
+        if self._is_remote:
+            self._home.write_json(_STATUS, {"problem": self._problem, "join_stats": dict(self._join_stats())})
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002
         """Whether to keep what an earlier attempt wrote for a batch."""
@@ -205,9 +221,9 @@ class EachBatch:
         return self._column[1]
 
     def _process(self, batch: DataFrame, batch_id: int) -> None:
-        latest, self.problem = self._followed.refresh()
-        if self.problem is not None:
-            _LOG.warning(self.problem)
+        latest, self._problem = self._followed.refresh()
+        if self._problem is not None:
+            _LOG.warning(self._problem)
         generation = pin(self._followed.directory, self._home, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)

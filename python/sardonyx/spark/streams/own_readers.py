@@ -6,13 +6,11 @@ import logging
 from collections.abc import Iterator
 from typing import Any
 
-from py4j.protocol import Py4JError
 from pyspark.sql import DataFrame, SparkSession
 
-from sardonyx.errors import SettingsError
 from sardonyx.spark.hadoop import escaped
 from sardonyx.spark.inputs.listing import FILE_SOURCES, SourceFiles
-from sardonyx.spark.portability import is_connect
+from sardonyx.spark.portability import Py4JError, is_connect, require_classic
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.skipped import SkippedFiles
 from sardonyx.system.locations import redacted
@@ -36,8 +34,7 @@ def skipped_files(documents: DataFrame) -> dict[str, str]:
         assert not skipped_files(files)
     """
     spark = documents.sparkSession
-    if is_connect(spark):
-        raise SettingsError("skipped_files needs a classic Spark session: Spark Connect cannot list folders")
+    require_classic("skipped_files", spark)
     sources = _sources(documents._jdf.queryExecution().analyzed())
     return {path: why for kind, files in sources for path, why in SkippedFiles(spark, kind, files).check().items()}
 

@@ -11,13 +11,13 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from py4j.protocol import Py4JError
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.accumulators import collector
 from sardonyx.spark.hadoop import HadoopPath, is_glob
 from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, Listed, SourceFiles, listing, without_authority
+from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.system.storage import Folder, LocalFolder, open_folder
 

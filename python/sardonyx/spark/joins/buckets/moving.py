@@ -10,13 +10,15 @@ import tempfile
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from pyspark import Broadcast
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.joins.buckets.segments import STATE_NAME, BucketState, scratch_directory
 from sardonyx.spark.joins.buckets.task import SERIAL, BucketTask
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
 
 __all__ = ["carried_segments", "running_checkpoint"]
 

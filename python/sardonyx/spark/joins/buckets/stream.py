@@ -12,10 +12,9 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
-from pyspark import Broadcast
 from pyspark.sql import Column, DataFrame, SparkSession
 
 from sardonyx import _core
@@ -34,6 +33,9 @@ from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent
 from sardonyx.spark.portability import SPARK, is_connect
 from sardonyx.system.storage import Folder
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
 
 __all__ = ["STATE_STORE", "BucketJoins"]
 

@@ -16,12 +16,11 @@ from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from itertools import count, groupby
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from pyspark import Broadcast
 
 from sardonyx import _core
 from sardonyx.notification_ids import NotificationIds
@@ -33,6 +32,9 @@ from sardonyx.spark.joins.timestamps import is_undated, undated_rows
 from sardonyx.spark.portability import SPARK
 from sardonyx.spark.task_overhead import reduce_task_overhead
 from sardonyx.spark.worker import OUTPUT_BYTES, row_bytes, spans
+
+if TYPE_CHECKING:
+    from pyspark import Broadcast
 
 __all__ = ["PACKETS", "REPEATED", "REPORT", "SERIAL", "UNIQUE", "BucketTask", "unpack"]
 
