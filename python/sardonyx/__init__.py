@@ -20,6 +20,7 @@ from sardonyx.compat.modules import install as _install_old_modules
 from sardonyx.compat.names import old_names as _old_names
 from sardonyx.errors import SardonyxError
 from sardonyx.explanation import Explanation
+from sardonyx.fields import Fields
 from sardonyx.inputs.documents import read_documents
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
@@ -31,6 +32,7 @@ __all__ = [
     "DeadLetter",
     "Document",
     "Explanation",
+    "Fields",
     "JoinSettings",
     "Limits",
     "MatchReport",

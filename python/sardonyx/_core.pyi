@@ -273,6 +273,7 @@ class Index:
         routing: Index | None = None,
         arrivals_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
+        fields: FieldReader | None = None,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
 
@@ -284,7 +285,8 @@ class Index:
         With `routing` there is a third batch, of the same pass over the documents: `document` and `subscription_id` of
         what `routing.route_batch` gives, those that could not be evaluated among them. `arrivals_us` is one
         `arrival_us` for all, or an int64 array; the clock is read once, for those that have none. A document with
-        an entry in `trees` is not parsed again.
+        an entry in `trees` is not parsed again. With `fields`, two more batches come last: a row of values for each
+        document, and the errors of fields (`document`, `field`, `value`, `kind`, `message`), ordered by row.
         """
     def route_batch(
         self,
@@ -407,6 +409,15 @@ class View:
     @property
     def transformations(self) -> int:
         """How many transformations there are."""
+
+@final
+class FieldReader:
+    """Reads typed fields for `Index.match_batch`.
+
+    Each field of the Arrow `schema` is the value of the filter in `index` that has the field's name as its id.
+    """
+
+    def __new__(cls, index: Index, schema: Any) -> FieldReader: ...
 
 @final
 class Readings:

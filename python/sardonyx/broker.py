@@ -31,6 +31,7 @@ from sardonyx.errors import (
     from_core,
 )
 from sardonyx.explanation import Explanation
+from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.restarts import RESTARTED, dropped_state_warnings, join_rows, restart_warnings, restarted
@@ -448,6 +449,7 @@ class Broker(OldBroker):
         threads: int | None = None,
         arrival: datetime | Sequence[datetime] | None = None,
         shares: int = 1,
+        fields: GivenFields = None,
     ) -> MatchReport:
         """Match many documents at once, on several threads and without the GIL.
 
@@ -455,15 +457,18 @@ class Broker(OldBroker):
         type. A document that cannot be processed is a row of the report's `errors`. `streams` has the stream of each
         document, if the documents do not name it themselves. `arrival` is their `Document.arrival`, if they have none:
         one for all or one for each; by default the clock is read once. Each document gets `cost_limit` and
-        `output_bytes` divided by `shares`.
+        `output_bytes` divided by `shares`. `fields` is a `Fields`, or its mapping: these typed columns are read in the
+        same parse, into the report's `fields`. Raises `SettingsError` for a wrong field.
 
         >>> broker = Broker()
         >>> broker.register("1", "/a")
         >>> report = broker.match_batch([b"<a/>", b"<b/>", b"<a>"])
         >>> report.ids(), report.errors["document"].to_pylist()
         ([['1'], [], []], [2])
+        >>> broker.match_batch([b"<a n='7'/>", b"<b/>"], fields={"n": ("/a/@n", "int")}).fields.to_pydict()
+        {'n': [7, None]}
         """
-        return self._match(documents, streams, arrival, threads, self._index.view(), shares)
+        return self._match(documents, streams, arrival, threads, self._index.view(), shares, None, given_fields(fields))
 
     def _match(
         self,
@@ -474,24 +479,29 @@ class Broker(OldBroker):
         view: _core.View,
         shares: int = 1,
         routes: Routes | None = None,
+        fields: Fields | None = None,
     ) -> MatchReport:
         started = time.perf_counter()
         workers = threads or self._settings.threads or _processors()
         batch = payloads.many(documents, streams, arrival)
         routing = None if routes is None else routes.index
-        parts = []
+        reader = None if fields is None else fields._reader
+        parts, records = [], []
         for part in batch.parts:
             given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *wanted = self._index.match_batch(*given, part.trees)
+            matches, errors, *others = self._index.match_batch(*given, part.trees, reader)
             parts.append((part.start, (matches, errors)))
+            if fields is not None:
+                records.append((part.start, others[-2:]))
             if routes is not None:
                 found = pa.record_batch(matches)
                 rows = found["document"]
                 if "result" in found.schema.names:
                     rows = rows.filter(pc.is_null(found["result"]))
                 routes.matched.update(len(routes.wanted_by) + row for row in pc.unique(rows).to_pylist())
-                routes.wanted_by.extend(payloads.ids_by_row(wanted[0], len(part.payloads)))
+                routes.wanted_by.extend(payloads.ids_by_row(others[0], len(part.payloads)))
         matches, errors = payloads.collect(parts, batch.unreadable)
+        values, field_errors = (None, None) if fields is None else payloads.collect_fields(records, fields.schema)
         return MatchReport(
             matches=matches,
             errors=errors,
@@ -499,6 +509,8 @@ class Broker(OldBroker):
             payload_bytes=batch.payload_bytes,
             duration=timedelta(seconds=time.perf_counter() - started),
             threads=workers,
+            fields=values,
+            field_errors=field_errors,
         )
 
     def publish(

@@ -23,6 +23,7 @@
     │   └── UnknownSubscriptionError  there is no subscription of this id
     ├── EvaluationError               an accepted query cannot be evaluated on an accepted document
     │   ├── CostLimitError            evaluating it costs more than `Limits.cost_limit`
+    │   ├── CastError                 the value of a field does not fit its type
     │   ├── LookupFailedError         a look-up that it uses failed or timed out
     │   └── DynamicError              a transformation has a run-time error
     ├── SubscriptionFileError         a subscription file is unreadable
@@ -50,6 +51,7 @@ from sardonyx.compat.names import old_names
 __all__ = [
     "KINDS",
     "CapacityError",
+    "CastError",
     "CostLimitError",
     "CycleError",
     "DoctypeForbiddenError",
@@ -291,6 +293,12 @@ class CostLimitError(EvaluationError):
     """Evaluating a query costs more than `Limits.cost_limit`."""
 
     kinds = ("cost_limit",)
+
+
+class CastError(EvaluationError):
+    """The type of a field cannot hold a document's value exactly, or there are several values; the field is null."""
+
+    kinds = ("cast",)
 
 
 class LookupFailedError(EvaluationError):

@@ -38,6 +38,11 @@ ERRORS_SCHEMA = pa.schema(
 )
 """Columns of `MatchReport.errors`."""
 
+FIELD_ERRORS_SCHEMA = pa.schema(
+    [("document", pa.uint32()), *((name, pa.string()) for name in ("field", "value", "kind", "message"))]
+)
+"""Columns of `MatchReport.field_errors`."""
+
 
 @compat.keywords(rejected="refused", seconds=SECONDS)
 @dataclass(frozen=True, slots=True)
@@ -102,6 +107,16 @@ class MatchReport(OldDuration):
     """The wall time."""
     threads: int
     """How many threads it could use."""
+    fields: pa.Table | None = field(default=None, repr=False)
+    """A row for each document and a column for each of the `fields` that were asked for; None without any.
+
+    All values of a document that could not be processed are null.
+    """
+    field_errors: pa.Table | None = field(default=None, repr=False)
+    """A row for each value that is null because it could not be cast or computed; None without `fields`.
+
+    Columns: `document`, `field`, `value` (the text, if there is one), `kind`, `message`.
+    """
 
     def ids(self) -> list[list[str]]:
         """A list for each document, with the ids of the subscriptions that it satisfies, sorted."""
@@ -155,9 +170,15 @@ class MatchReport(OldDuration):
         ]
 
     def dead_letters(self, document_ids: Sequence[str] | None = None) -> list[DeadLetter]:
-        """The errors as dead letters. `document_ids` names the documents; without it, their row numbers do."""
+        """The errors, and then those of fields, as dead letters.
+
+        `document_ids` names the documents; without it, their row numbers do.
+        """
+        errors = self.errors.to_pylist() if self.errors.num_rows else []
+        if self.field_errors is not None:
+            errors += self.field_errors.select(["document", "kind", "message"]).to_pylist()
         letters = []
-        for error in self.errors.to_pylist() if self.errors.num_rows else ():
+        for error in errors:
             row = error.pop("document")
             letters.append(DeadLetter(document_id=str(row) if document_ids is None else document_ids[row], **error))
         return letters

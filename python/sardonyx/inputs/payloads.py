@@ -20,9 +20,20 @@ from sardonyx import _core
 from sardonyx.errors import DocumentError, EncodingError, MissingPayloadError
 from sardonyx.inputs.parsed import PARSED, trees_of
 from sardonyx.model import Document, check_stream, to_microseconds
-from sardonyx.reports import ERRORS_SCHEMA, MATCHES_SCHEMA
+from sardonyx.reports import ERRORS_SCHEMA, FIELD_ERRORS_SCHEMA, MATCHES_SCHEMA
 
-__all__ = ["Batch", "Part", "arrivals_us", "collect", "ids_by_row", "many", "named", "published", "single"]
+__all__ = [
+    "Batch",
+    "Part",
+    "arrivals_us",
+    "collect",
+    "collect_fields",
+    "ids_by_row",
+    "many",
+    "named",
+    "published",
+    "single",
+]
 
 Moments = list[datetime | None]
 
@@ -267,6 +278,13 @@ def collect(
                 row.update(kind=error.kind, message=error.message)
         failures = pa.Table.from_pylist(rows, ERRORS_SCHEMA)
     return table, failures
+
+
+def collect_fields(parts: Sequence[tuple[int, Sequence[Any]]], schema: pa.Schema) -> tuple[pa.Table, pa.Table]:
+    """The same for the values of fields, which have this `schema`, and their errors."""
+    values = [found for _, (found, _) in parts]
+    errors = [_shift(failed, start, FIELD_ERRORS_SCHEMA) for start, (_, failed) in parts]
+    return pa.Table.from_batches(values, schema), pa.Table.from_batches(errors, FIELD_ERRORS_SCHEMA)
 
 
 def ids_by_row(matches: Any, rows: int) -> list[list[str]]:

@@ -5,11 +5,13 @@
 //! [`pattern`] says what a query asks of a document, [`paths`] and [`predicates`] find what a document shares with many
 //! subscriptions, [`index`] keeps a population of subscriptions, [`matcher`] answers which of them a document satisfies,
 //! [`schema`] is what a DTD says of documents, [`relational`] makes rows of documents for databases that match,
-//! [`timestamps`] reads event times, and [`readings`] finds the values that filters cannot read.
+//! [`timestamps`] reads event times, [`readings`] finds the values that filters cannot read, and [`fields`] reads typed
+//! values for the columns of a table.
 #![deny(unsafe_code)]
 
 pub mod budget;
 pub mod document;
+pub mod fields;
 pub mod index;
 pub mod join;
 pub mod library;

@@ -4,11 +4,12 @@ mod matching;
 pub(crate) mod parts;
 pub(crate) mod readings;
 
-use self::matching::Named;
+use self::matching::{Also, Named};
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
 use crate::document::{borrow, namespaces, node_list};
 use crate::errors::{Failed, Fields, work};
+use crate::fields::FieldReader;
 use crate::joins_explained::{self, Given, explained, explanation_dict};
 use crate::matchers::{Matcher, Matchers};
 use crate::memory;
@@ -21,10 +22,10 @@ use arrow_pyarrow::ToPyArrow;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDict, PyList, PyMapping, PyTuple};
+use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::index::Segment;
 use sardonyx_core::index::groups::largest_groups;
 use sardonyx_core::index::memory::Memory;
-use sardonyx_core::matcher::{FirstNode, FirstNodes};
 use sardonyx_core::population::SnapshotSegment;
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_core::transform::explain;
@@ -456,7 +457,7 @@ impl Index {
 
     #[pyo3(signature = (
         payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
-        trees=None
+        trees=None, fields=None
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -471,12 +472,14 @@ impl Index {
         routing: Option<&Index>,
         arrivals_us: Option<Arrivals>,
         trees: Option<Trees>,
+        fields: Option<&FieldReader>,
     ) -> PyResult<Bound<'py, PyTuple>> {
+        let also = Also { routing, fields: fields.map(|reader| &reader.0) };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let tables = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
-            batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, routing))
+            batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, also))
         })?;
         let tables = tables.iter().map(|table| table.to_pyarrow(py)).collect::<PyResult<Vec<_>>>()?;
         PyTuple::new(py, tables)

@@ -12,6 +12,7 @@ mod decompose;
 mod document;
 mod errors;
 mod explain;
+mod fields;
 mod index;
 mod join_buckets;
 mod joins;
@@ -36,6 +37,7 @@ use pyo3::prelude::*;
 fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
     module.add_class::<document::Document>()?;
+    module.add_class::<fields::FieldReader>()?;
     module.add_class::<index::Index>()?;
     module.add_class::<index::readings::Readings>()?;
     module.add_class::<index::View>()?;

@@ -68,7 +68,7 @@ pub fn parse_double(text: &str) -> Option<f64> {
 }
 
 /// The `xs:float` that a text stands for.
-pub(super) fn parse_float(text: &str) -> Option<f32> {
+pub(crate) fn parse_float(text: &str) -> Option<f32> {
     let text = trim(text);
     if is_floating(text) { text.parse().ok() } else { None }
 }

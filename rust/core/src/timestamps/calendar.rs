@@ -1,6 +1,6 @@
 //! Timestamps with a calendar date: ISO 8601 and HL7, and the forms of mail, HTTP, feeds and logs that name the month.
 
-use super::{SECOND, TimeError, millionths};
+use super::{SECOND, TimeError, Written, millionths};
 use chrono::{NaiveDate, NaiveTime, Weekday};
 use std::ops::RangeInclusive;
 
@@ -51,9 +51,15 @@ const DAY_OR_MONTH: TimeError =
 
 /// Reads a date with an optional time and zone.
 pub(super) fn parse(text: &str) -> Result<i64, TimeError> {
-    let mut reader = Reader { rest: text.as_bytes(), error: TimeError::Unknown };
+    parse_written(text).map(Written::instant)
+}
+
+/// The same, with the zone apart.
+pub(super) fn parse_written(text: &str) -> Result<Written, TimeError> {
+    let mut reader = Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None, is_cut: false };
     let time = if reader.digits() >= 4 { reader.year_first() } else { reader.year_last() };
-    time.filter(|_| reader.rest.is_empty()).ok_or(reader.error)
+    let time = time.filter(|_| reader.rest.is_empty()).ok_or(reader.error)?;
+    Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone, is_cut: reader.is_cut })
 }
 
 fn midnight(date: NaiveDate) -> i64 {
@@ -68,6 +74,9 @@ struct Reader<'t> {
     rest: &'t [u8],
     /// What to report if the text is not read to its end.
     error: TimeError,
+    /// See [`Written`].
+    zone: Option<i64>,
+    is_cut: bool,
 }
 
 impl<'t> Reader<'t> {
@@ -184,6 +193,7 @@ impl<'t> Reader<'t> {
         if second.is_some() && self.one_of(b".,").is_some() {
             let digits = self.skip(b"0123456789");
             fraction = (!digits.is_empty()).then(|| millionths(digits))?;
+            self.is_cut = digits.iter().skip(6).any(|digit| *digit != b'0');
         }
         // A capital `H`, `M` or `S` at the end is a military time zone.
         self.unit(if has_units { &["m", "min", "s"] } else { &["h", "hrs", "Uhr"] }, false);
@@ -247,7 +257,8 @@ impl<'t> Reader<'t> {
         } else if !name.is_empty() || self.rest.len() == before.len() || !(3..=5).contains(&self.word().len()) {
             self.rest = before;
         }
-        Some(offset)
+        self.zone = Some(offset);
+        self.zone
     }
 
     /// `2`, `02`, `530`, `0530`, `05:30` or `05:30:15`.

@@ -26,6 +26,9 @@ pub enum TimeError {
          HL7 (20260504133000+0200), or seconds or milliseconds since 1970"
     )]
     Unknown,
+    /// The same, where only the forms with a calendar date count.
+    #[error("is no date or timestamp: write ISO 8601, such as 2026-05-04 or 2026-05-04T13:30:00Z")]
+    NoDate,
     /// It is none of [`MOMENTS`].
     #[error("is no timestamp of the years 1 to 9999")]
     OutOfRange,
@@ -61,6 +64,41 @@ pub fn parse_date(text: &str) -> Result<i64, TimeError> {
         Some((_, whole, _)) if whole.len() < 9 => Err(TimeError::Unknown),
         _ => parse_timestamp(text),
     }
+}
+
+/// A date and time as a text gives them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Written {
+    /// Microseconds from 1970 to the date and time, as if they were in UTC.
+    pub local: i64,
+    /// The offset from UTC in microseconds, if the text has one.
+    pub zone: Option<i64>,
+    /// Whether digits beyond microseconds were cut off that are not all zero.
+    pub is_cut: bool,
+}
+
+impl Written {
+    fn instant(self) -> i64 {
+        self.local - self.zone.unwrap_or(0)
+    }
+}
+
+/// Reads a calendar date with an optional time and zone.
+///
+/// # Errors
+/// As [`parse_timestamp`], and for a count since 1970, whose unit the text does not say.
+pub fn parse_written(text: &str) -> Result<Written, TimeError> {
+    let is_count = numbers::split(text).is_some_and(|(is_negative, whole, decimals)| {
+        let is_date = || matches!(numbers::as_date(text, whole, decimals.is_some()), Some(Ok(_)));
+        is_negative || !((whole.len() == 8 && decimals.is_none()) || (matches!(whole.len(), 12 | 14) && is_date()))
+    });
+    if is_count {
+        return Err(TimeError::Ambiguous("a number does not say its unit; read it as a number, and convert that"));
+    }
+    let written = if text.len() > LONGEST { Err(TimeError::Unknown) } else { calendar::parse_written(text) };
+    let written = written.map_err(|error| if error == TimeError::Unknown { TimeError::NoDate } else { error })?;
+    let is_valid = MOMENTS.contains(&written.local) && MOMENTS.contains(&written.instant());
+    if is_valid { Ok(written) } else { Err(TimeError::OutOfRange) }
 }
 
 /// The digits behind a decimal sign as millionths.

@@ -22,7 +22,7 @@ pub(super) fn parse(text: &str) -> Option<Result<i64, TimeError>> {
 }
 
 /// The date that digits such as `20260504` stand for; `None` if they are a count.
-fn as_date(text: &str, whole: &str, has_decimals: bool) -> Option<Result<i64, TimeError>> {
+pub(super) fn as_date(text: &str, whole: &str, has_decimals: bool) -> Option<Result<i64, TimeError>> {
     let year: u32 = whole.get(..4)?.parse().ok()?;
     if !(1900..2200).contains(&year) {
         return None;

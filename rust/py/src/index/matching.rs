@@ -4,6 +4,7 @@ use super::Index;
 use crate::arrow::Row;
 use crate::document::MatchedNode;
 use crate::errors::{Failed, Fields, arrow_error};
+use crate::fields::FieldTable;
 use crate::matchers::Matcher;
 use crate::matches::{ErrorTable, MatchTable};
 use crate::settings::Payload;
@@ -13,6 +14,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyString;
 use sardonyx_core::budget::Budget;
 use sardonyx_core::document::{Document, Locator, Parsed, Source};
+use sardonyx_core::fields::{self, Record};
 use sardonyx_core::index::Snapshot;
 use sardonyx_core::matcher::{DocumentInput, Failure, Matches, process_documents};
 use sardonyx_core::subscriptions::View;
@@ -43,8 +45,18 @@ impl Answers {
     }
 }
 
-/// What is found out about a document of a batch: matches, results of transformations, and which targets want it.
-type Found = (Matches, Vec<Transformed>, Option<Matches>);
+/// What else is asked of the documents of a batch while their trees are at hand.
+#[derive(Clone, Copy)]
+pub(super) struct Also<'a> {
+    /// The filters of targets.
+    pub(super) routing: Option<&'a Index>,
+    /// The fields to read.
+    pub(super) fields: Option<&'a fields::Fields>,
+}
+
+/// What is found out about a document of a batch: matches, results of transformations, the targets that want it, and
+/// its fields.
+type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>);
 
 /// Matches, errors, and trees with their rows.
 type Routed = (RecordBatch, RecordBatch, Vec<(u32, Parsed)>);
@@ -236,7 +248,7 @@ impl Index {
         threads: usize,
         matcher: Matcher,
         sharing: u64,
-        routing: Option<&Index>,
+        Also { routing, fields }: Also<'_>,
     ) -> Result<Vec<RecordBatch>, Failed> {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
@@ -248,15 +260,24 @@ impl Index {
             threads,
             || {
                 let router = routes.as_ref().map(|(routing, snapshot)| routing.worker(snapshot));
-                (self.matchers.worker(matcher, snapshot), transformations.workers(), router)
+                (
+                    self.matchers.worker(matcher, snapshot),
+                    transformations.workers(),
+                    router,
+                    fields.map(fields::Fields::worker),
+                )
             },
-            |(worker, transformers, router), document, stream| {
+            |(worker, transformers, router, reader), document, stream| {
                 let routed = routes.as_ref().zip(router.as_mut());
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
-                (matches, transformations.transform(transformers, document, limits), wanted)
+                let record = fields.zip(reader.as_mut()).map(|(fields, own)| fields.read(own, document, limits));
+                (matches, transformations.transform(transformers, document, limits), wanted, record)
             },
-            |(worker, transformers, router)| {
+            |(worker, transformers, router, reader)| {
+                if let Some((fields, own)) = fields.zip(reader) {
+                    fields.give_back(own);
+                }
                 if let Some(((routing, _), own)) = routes.as_ref().zip(router) {
                     routing.give_back(own);
                 }
@@ -268,6 +289,7 @@ impl Index {
         self.documents.fetch_add(present.len() as u64, Ordering::Relaxed);
         let mut table = MatchTable::new(snapshot);
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
+        let mut records = fields.map(|fields| FieldTable::new(fields.fields(), rows.len()));
         let mut errors = ErrorTable::default();
         let mut outcomes = outcomes.into_iter();
         for (number, row) in rows.iter().enumerate() {
@@ -284,7 +306,10 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted))) => {
+                Some(Ok((matches, transformed, wanted, record))) => {
+                    if let Some((table, record)) = records.as_mut().zip(record) {
+                        table.set(number, record);
+                    }
                     if let Some((table, wanted)) = wanted_by.as_mut().zip(wanted) {
                         table.add(number, wanted.with_failures());
                     }
@@ -305,6 +330,7 @@ impl Index {
         let matches = if transformations.is_empty() { matches } else { results.join(&matches).map_err(arrow_error)? };
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
+        tables.extend(records.map(FieldTable::finish).transpose().map_err(arrow_error)?.into_iter().flatten());
         Ok(tables)
     }
 }

@@ -1,0 +1,163 @@
+"""Fields: typed values that are read from each document in the parse that matches it.
+
+This module checks names, paths and types. The core evaluates the paths and casts the values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, TypeAlias
+
+import pyarrow as pa
+
+from sardonyx import _core
+from sardonyx.errors import SettingsError, SubscriptionError, from_core
+from sardonyx.model import FILTER_LANGUAGES, Namespaces, Subscription, is_unicode
+from sardonyx.subscriptions import tabular, typography
+
+__all__ = ["FieldSpec", "Fields", "GivenFields", "given_fields"]
+
+FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, str]
+"""A path, whose value is a string; a pair of path and type; or a mapping with `path` and optionally `type`."""
+
+_SCALARS: dict[str, pa.DataType] = {
+    "string": pa.large_string(),
+    "boolean": pa.bool_(),
+    "tinyint": pa.int8(),
+    "smallint": pa.int16(),
+    "int": pa.int32(),
+    "bigint": pa.int64(),
+    "float": pa.float32(),
+    "double": pa.float64(),
+    "date": pa.date32(),
+    "timestamp": pa.timestamp("us", "UTC"),
+    "timestamp_ntz": pa.timestamp("us"),
+}
+_ALIASES = {
+    "byte": "tinyint",
+    "short": "smallint",
+    "integer": "int",
+    "long": "bigint",
+    "real": "float",
+    "timestamp_ltz": "timestamp",
+}
+_ARRAY = re.compile(r"array\s*<\s*(.*?)\s*>")
+_DECIMAL = re.compile(r"(?:decimal|dec|numeric)(?:\s*\(\s*([0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\))?")
+_MOST_DIGITS = 38
+
+
+class Fields:
+    """Typed columns to read from documents: a name, an XPath expression and a type for each. Immutable and thread-safe.
+
+    `fields` maps each name to a path (a string column), to `(path, type)`, or to `{"path": ..., "type": ...}`. Types
+    have Spark's names; docs/reference/fields.md lists them. `namespaces`, `ignore_namespaces` and `language` (`xpath`
+    or `xpath3`) are those of a `Subscription`, and apply to all paths. Where none of these is needed, every parameter
+    `fields` also takes the plain mapping. Raises `SettingsError`, which names the field, for a wrong path or type.
+
+    >>> from sardonyx import Broker
+    >>> fields = Fields({"total": ("/s:order/s:total", "decimal(12,2)")}, namespaces={"s": "urn:shop"})
+    >>> Broker().match_batch(["<order xmlns='urn:shop'><total>9.5</total></order>"], fields=fields).fields.to_pylist()
+    [{'total': Decimal('9.50')}]
+    """
+
+    def __init__(
+        self,
+        fields: Mapping[str, FieldSpec],
+        namespaces: Namespaces | None = None,
+        ignore_namespaces: bool = False,
+        language: Literal["xpath", "xpath3"] = "xpath",
+    ) -> None:
+        """Check and compile the fields."""
+        if not isinstance(fields, Mapping) or not fields:
+            raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
+        if language not in FILTER_LANGUAGES:
+            raise SettingsError(f"the language of fields is {language!r}; it must be xpath or xpath3")
+        _check_names(list(fields))
+        index, pairs, columns = _core.Index(), {}, []
+        for name, given in fields.items():
+            try:
+                path, kind = pairs[name] = _path_and_type(given)
+                columns.append((name, _arrow_type(kind)))
+                _compile(index, Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces))
+            except (SettingsError, SubscriptionError) as error:
+                error.subscription_id = None
+                raise SettingsError(f"field {name!r}: {error}") from None
+        index.compact()
+        self._arguments = (pairs, None if namespaces is None else dict(namespaces), ignore_namespaces, language)
+        self._schema = pa.schema(columns)
+        self._reader = _core.FieldReader(index, self._schema)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the fields, in the order given."""
+        return tuple(self._schema.names)
+
+    @property
+    def schema(self) -> pa.Schema:
+        """The columns of `MatchReport.fields`."""
+        return self._schema
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Another process compiles the fields again."""
+        return Fields, self._arguments
+
+    def __repr__(self) -> str:
+        """The names, paths and types."""
+        return f"Fields({self._arguments[0]!r})"
+
+
+GivenFields: TypeAlias = Fields | Mapping[str, FieldSpec] | None
+"""What a parameter `fields` takes."""
+
+
+def given_fields(fields: GivenFields) -> Fields | None:
+    """The fields of a parameter, or None if there are none; raises `SettingsError`."""
+    if fields is None or isinstance(fields, Fields):
+        return fields
+    return None if isinstance(fields, Mapping) and not fields else Fields(fields)
+
+
+def _check_names(names: Sequence[object]) -> None:
+    seen: dict[str, str] = {}
+    for name in names:
+        if not isinstance(name, str) or not name or not is_unicode(name) or "\0" in name:
+            raise SettingsError(f"field {name!r}: a name must be text of at least one character")
+        if (other := seen.setdefault(name.lower(), name)) != name:
+            raise SettingsError(f"field {name!r}: Spark and SQL cannot tell it from {other!r}; rename one of them")
+
+
+def _path_and_type(given: object) -> tuple[str, str]:
+    match given:
+        case str():
+            return given, "string"
+        case [str(path), str(kind)]:
+            return path, kind
+        case {"path": str(path), "type": str(kind), **others} if not others:
+            return path, kind
+        case {"path": str(path), **others} if not others:
+            return path, "string"
+    raise SettingsError(f"it is {given!r}; it must be a path, a pair of path and type, or a mapping of path and type")
+
+
+def _arrow_type(written: str) -> pa.DataType:
+    """The Arrow type for one of Spark's names of types."""
+    name = written.strip().lower()
+    if array := _ARRAY.fullmatch(name):
+        name = array[1]
+    if decimal := _DECIMAL.fullmatch(name):
+        precision, scale = int(decimal[1] or 10), int(decimal[2] or 0)
+        if not 1 <= precision <= _MOST_DIGITS or scale > precision:
+            raise SettingsError(
+                f"in {written!r}, the precision must be 1 to {_MOST_DIGITS}, and the scale at most that"
+            )
+        scalar = pa.decimal128(precision, scale)
+    elif (scalar := _SCALARS.get(_ALIASES.get(name, name))) is None:
+        raise SettingsError(f"{written!r} is no type; use {', '.join(_SCALARS)}, decimal(p,s), or array<one of these>")
+    return pa.list_(pa.field("element", scalar)) if array else scalar
+
+
+def _compile(index: _core.Index, expression: Subscription) -> None:
+    """Add the expression of a field to the index; raises `SubscriptionError`."""
+    if (refused := index.register_one(**tabular.row_of(tabular.check(expression)))) is not None:
+        raise typography.add_hint(from_core(refused["kind"], refused), expression.query)

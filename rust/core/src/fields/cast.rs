@@ -1,0 +1,149 @@
+//! From text to the types of Spark's columns. A text that a type cannot hold exactly is refused, not rounded.
+
+use crate::library::number::{parse_double, parse_float};
+use crate::timestamps::{Written, parse_written};
+use std::borrow::Cow;
+use std::fmt;
+
+const DAY: i64 = 86_400_000_000;
+
+/// The type of a field, or of the elements of its array.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scalar {
+    /// Text as it is.
+    String,
+    /// A truth value.
+    Boolean,
+    /// A signed integer of 8, 16, 32 or 64 bits.
+    Integer(u32),
+    /// A floating-point number of 32 bits.
+    Float,
+    /// A floating-point number of 64 bits.
+    Double,
+    /// A number with a precision of at most 38 digits, and a scale.
+    Decimal(u8, u8),
+    /// A day.
+    Date,
+    /// An instant.
+    Timestamp,
+    /// A date and time without a zone.
+    LocalTimestamp,
+}
+
+/// The value of a field.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell {
+    /// It is missing, or could not be cast.
+    Null,
+    /// A string.
+    Text(String),
+    /// A truth value.
+    Boolean(bool),
+    /// An integer, a decimal in units of its last digit, or days or microseconds since 1970. It fits its type.
+    Whole(i128),
+    /// A floating-point number that fits its type.
+    Floating(f64),
+    /// The elements of an array.
+    Array(Vec<Cell>),
+}
+
+/// Why a text cannot be cast. The message follows the quoted text.
+type Reason = Cow<'static, str>;
+
+impl fmt::Display for Scalar {
+    /// The name in Spark.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Scalar::String => "string",
+            Scalar::Boolean => "boolean",
+            Scalar::Integer(8) => "tinyint",
+            Scalar::Integer(16) => "smallint",
+            Scalar::Integer(32) => "int",
+            Scalar::Integer(_) => "bigint",
+            Scalar::Float => "float",
+            Scalar::Double => "double",
+            Scalar::Decimal(precision, scale) => return write!(f, "decimal({precision},{scale})"),
+            Scalar::Date => "date",
+            Scalar::Timestamp => "timestamp",
+            Scalar::LocalTimestamp => "timestamp_ntz",
+        })
+    }
+}
+
+impl Scalar {
+    /// The value of a text. Except for strings, surrounding white space is ignored, and a blank text is null.
+    pub(super) fn cast(self, text: &str) -> Result<Cell, Reason> {
+        let trimmed = text.trim_matches([' ', '\t', '\n', '\r']);
+        match self {
+            Scalar::String => Ok(Cell::Text(text.to_owned())),
+            _ if trimmed.is_empty() => Ok(Cell::Null),
+            Scalar::Boolean if trimmed == "1" || trimmed.eq_ignore_ascii_case("true") => Ok(Cell::Boolean(true)),
+            Scalar::Boolean if trimmed == "0" || trimmed.eq_ignore_ascii_case("false") => Ok(Cell::Boolean(false)),
+            Scalar::Boolean => Err("is no boolean: write true, false, 1 or 0".into()),
+            Scalar::Integer(bits) => self.exact(trimmed, 0, -(1 << (bits - 1)), (1 << (bits - 1)) - 1),
+            Scalar::Decimal(precision, scale) => {
+                let largest = 10i128.pow(precision.into()) - 1;
+                self.exact(trimmed, scale, -largest, largest)
+            }
+            Scalar::Float => self.floating(trimmed, parse_float(trimmed).map(f64::from)),
+            Scalar::Double => self.floating(trimmed, parse_double(trimmed)),
+            Scalar::Date | Scalar::Timestamp | Scalar::LocalTimestamp => self.time(trimmed),
+        }
+    }
+
+    /// A number such as `-12.50` or `1.25e1`, in units of its `scale`th decimal place.
+    fn exact(self, text: &str, scale: u8, least: i128, greatest: i128) -> Result<Cell, Reason> {
+        let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, decimals) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits = || whole.bytes().chain(decimals.bytes());
+        let is_number = digits().next().is_some() && digits().all(|byte| byte.is_ascii_digit());
+        let exponent = exponent.parse::<i32>().ok().filter(|_| is_number).ok_or(NO_NUMBER)?;
+        let count = whole.len() + decimals.len();
+        let zeros = digits().rev().take_while(|byte| *byte == b'0').count();
+        if zeros == count {
+            return Ok(Cell::Whole(0));
+        }
+        let shift = i64::from(exponent) + i64::from(scale) + zeros as i64 - decimals.len() as i64;
+        if shift < 0 {
+            return Err(format!("has more decimal places than {self} holds; use a type with more, or double").into());
+        }
+        let add = |sum: i128, digit: u8| sum.checked_mul(10)?.checked_add((digit - b'0').into());
+        let factor = u32::try_from(shift).ok().and_then(|shift| 10i128.checked_pow(shift));
+        let size = digits().take(count - zeros).try_fold(0, add).and_then(|size| size.checked_mul(factor?));
+        let number = size.map(|size| if text.starts_with('-') { -size } else { size });
+        number.filter(|number| (least..=greatest).contains(number)).map(Cell::Whole).ok_or_else(|| self.out_of_range())
+    }
+
+    /// The number that was read from a text, unless it has become infinite or zero.
+    fn floating(self, text: &str, number: Option<f64>) -> Result<Cell, Reason> {
+        let number = match text {
+            "Infinity" => f64::INFINITY,
+            "-Infinity" => f64::NEG_INFINITY,
+            _ => number.ok_or(NO_NUMBER)?,
+        };
+        let mut mantissa = text.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'));
+        if (number.is_infinite() || number == 0.0) && mantissa.any(|byte| matches!(byte, b'1'..=b'9')) {
+            return Err(self.out_of_range());
+        }
+        Ok(Cell::Floating(number))
+    }
+
+    fn time(self, text: &str) -> Result<Cell, Reason> {
+        let Written { local, zone, is_cut } = parse_written(text).map_err(|error| error.to_string())?;
+        let time = match self {
+            Scalar::Date if is_cut || local % DAY != 0 => Err("has a time of day; use the type timestamp"),
+            Scalar::Date => Ok(local / DAY),
+            _ if is_cut => Err(r"is more precise than microseconds; cut it with replace(path, '(\.\d{6})\d+', '$1')"),
+            Scalar::LocalTimestamp if zone.is_some() => Err("has a time zone; use the type timestamp"),
+            _ => Ok(local - zone.unwrap_or(0)),
+        };
+        Ok(Cell::Whole(time?.into()))
+    }
+
+    fn out_of_range(self) -> Reason {
+        format!("is outside the range of {self}; use a wider type").into()
+    }
+}
+
+const NO_NUMBER: &str = "is no number: write digits, with a point before decimal places";

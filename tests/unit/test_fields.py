@@ -1,0 +1,227 @@
+"""Typed fields in `Broker.match_batch`: exact values, reported failures, and one parse."""
+
+import math
+import pickle
+import random
+from datetime import UTC, date, datetime
+from decimal import Decimal, localcontext
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pytest
+from tests.support import field_oracle
+
+from sardonyx import Broker, BrokerSettings, Document, Fields, Limits, _core, read_documents
+from sardonyx.errors import KINDS, SettingsError
+
+
+def read(document: str, path: str, kind: str, **options: Any) -> tuple[Any, list[dict[str, Any]]]:
+    """The value of one field, and its errors."""
+    report = Broker().match_batch([document], fields=Fields({"f": (path, kind)}, **options))
+    assert report.errors.num_rows == 0
+    return report.fields["f"][0].as_py(), report.field_errors.to_pylist()
+
+
+def test_fields_are_those_of_lxml_in_every_encoding(tmp_path: Path) -> None:
+    wanted = []
+    for document in field_oracle.documents(40):
+        values = field_oracle.expected(document)
+        for form in field_oracle.forms(document):
+            (tmp_path / f"{len(wanted):05}.xml").write_bytes(form)
+            wanted.append(values)
+    documents = [each for file in sorted(tmp_path.iterdir()) for each in read_documents(file)]
+    report = Broker().match_batch(documents, fields=Fields(field_oracle.FIELDS, field_oracle.NAMESPACES), threads=2)
+    assert report.dead_letters() == []
+    assert report.fields.to_pylist() == wanted
+    assert sum(column.null_count < len(column) for column in report.fields.columns) >= 10
+
+
+def test_matches_and_fields_come_from_one_parse() -> None:
+    broker = Broker()
+    broker.register("big", "/order[total > 100]")
+    broker.register("copy", "<c>{/order/total}</c>", language="xquery")
+    documents = [b"<order><total>250</total></order>", "<order><total>x</total></order>", b"<order", None, "<other/>"]
+    fields = {"root": "name(/*)", "total": ("/order/total", "int")}
+    before = _core.parse_count()
+    report = broker.match_batch(documents, fields=fields)
+    assert _core.parse_count() - before == 4
+    assert report.ids() == broker.match_batch(documents).ids() == [["big", "copy"], ["copy"], [], [], []]
+    assert report.fields.to_pydict() == {"root": ["order", "order", None, None, "other"], "total": [250, *[None] * 4]}
+    assert report.field_errors.drop_columns("message").to_pylist() == [
+        {"document": 1, "field": "total", "value": "x", "kind": "cast"}
+    ]
+    letters = report.dead_letters(list("abcde"))
+    assert [(each.document_id, each.kind) for each in letters][-1] == ("b", "cast")
+    assert str(letters[-1]).startswith("""document 'b': field "total": "x" is no number""")
+    assert len(letters) == 3
+    assert "cast" in KINDS
+
+
+def test_without_fields_or_documents() -> None:
+    for nothing in (None, {}):
+        report = Broker().match_batch(["<a/>"], fields=nothing)
+        assert (report.fields, report.field_errors) == (None, None)
+    fields = Fields({"n": ("/a", "array<int>")})
+    assert Broker().match_batch([], fields=fields).fields == fields.schema.empty_table()
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "value"),
+    [
+        ("string", " a\nb ", " a\nb "),
+        ("string", "", ""),
+        ("int", " \n", None),
+        ("int", " +007 ", 7),
+        ("INTEGER", "12.00", 12),
+        ("int", "1.5e3", 1500),
+        ("tinyint", "-128", -128),
+        ("short", "32767", 32767),
+        ("bigint", "9007199254740993", 9007199254740993),
+        ("long", "-9223372036854775808", -(2**63)),
+        ("decimal(4, 2)", "-99.990", Decimal("-99.99")),
+        ("decimal(2,2)", ".5", Decimal("0.5")),
+        ("decimal", "0e99", 0),
+        ("decimal(38)", "9" * 38, Decimal("9" * 38)),
+        ("double", "1e-3", 0.001),
+        ("double", "-INF", -math.inf),
+        ("float", "0.5", 0.5),
+        ("float", "0.0e5", 0),
+        ("boolean", "True", True),
+        ("boolean", "0", False),
+        ("date", "2026-05-04+14:00", date(2026, 5, 4)),
+        ("date", "2026-05-04T00:00:00-05:00", date(2026, 5, 4)),
+        ("date", "18991231", date(1899, 12, 31)),
+        ("timestamp", "2026-05-04T13:30:00.1234560+02:00", datetime(2026, 5, 4, 11, 30, 0, 123456, UTC)),
+        ("timestamp", "Mon, 04 May 2026 13:30:00 CEST", datetime(2026, 5, 4, 11, 30, tzinfo=UTC)),
+        ("timestamp", "20260504133000", datetime(2026, 5, 4, 13, 30, tzinfo=UTC)),
+        ("timestamp_ntz", "2026-05-04 13:30", datetime(2026, 5, 4, 13, 30)),
+    ],
+)
+def test_values(kind: str, text: str, value: Any) -> None:
+    assert read(f"<a>{text}</a>", "/a", kind) == (value, [])
+    assert read(f"<r><a>{text}</a><a>{text}</a></r>", "//a", f"array<{kind}>") == ([value, value], [])
+    assert read("<b/>", "/a", kind) == read("<b/>", "/a", f"array< {kind} >") == (None, [])
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "reason"),
+    [
+        *[("int", text, "is no number") for text in ("1,5", "1 000", "0x10", ".", "-", "1e", "--1", "NaN", "٣")],
+        ("int", "1.5", "more decimal places than int"),
+        ("int", "2147483648", "outside the range of int"),
+        ("tinyint", "-129", "outside the range of tinyint"),
+        ("bigint", "1e2000000000", "outside the range"),
+        ("decimal(12,2)", "0.005", "more decimal places than decimal(12,2)"),
+        ("decimal(4,2)", "100", "outside the range of decimal(4,2)"),
+        ("decimal(38)", "9" * 39, "outside the range"),
+        ("double", "1e400", "outside the range of double"),
+        ("float", "1e-60", "outside the range of float"),
+        ("double", "inf", "is no number"),
+        ("boolean", "yes", "is no boolean"),
+        ("date", "2026-02-30", "is no date"),
+        ("date", "04/05/2026", "the day or the month may come first"),
+        ("date", "2026-05-04T13:30:00Z", "has a time of day"),
+        ("timestamp", "1714011200", "does not say its unit"),
+        ("timestamp", "2026-05-04T13:30:00.1234567Z", "more precise than microseconds"),
+        ("timestamp", "0001-01-01T00:00:00+01:00", "years 1 to 9999"),
+        ("timestamp_ntz", "2026-05-04T13:30:00Z", "has a time zone"),
+    ],
+)
+def test_a_value_that_does_not_fit_is_null_and_reported(kind: str, text: str, reason: str) -> None:
+    value, [error] = read(f"<a>{text}</a>", "/a", kind)
+    assert (value, error["document"], error["field"], error["value"], error["kind"]) == (None, 0, "f", text, "cast")
+    assert reason in error["message"]
+    assert read(f"<r><a>{text}</a></r>", "//a", f"array<{kind}>") == ([None], [error])
+
+
+def test_decimals_are_exact_or_refused() -> None:
+    draw = random.Random(7)
+
+    def digits() -> str:
+        return "".join(draw.choices("00019", k=draw.randint(0, 7)))
+
+    texts = [
+        f"{draw.choice('+- ')}{digits()}0.{digits()}{draw.choice(['', '', 'e2', 'E-3', 'e+40'])}" for _ in range(3000)
+    ]
+    report = Broker().match_batch([f"<a>{text}</a>" for text in texts], fields={"f": ("/a", "decimal(8,3)")})
+    with localcontext(prec=100):
+        wanted = [each if abs(each) < 10**5 and each * 1000 % 1 == 0 else None for each in map(Decimal, texts)]
+    assert report.fields["f"].to_pylist() == wanted
+    assert report.field_errors["document"].to_pylist() == [row for row, each in enumerate(wanted) if each is None]
+
+
+def test_several_values_need_an_array() -> None:
+    value, [error] = read(f"<r><a>{'x' * 300}</a><a>2</a><a>3</a></r>", "//a", "string")
+    assert (value, error["value"]) == (None, "x" * 200 + "…")
+    assert "there are 3 values" in error["message"]
+    assert "array<string>" in error["message"]
+
+
+def test_computed_values() -> None:
+    document = "<r><a>0.1</a><a>0.2</a><t>2026-05-04T13:30:00.1234567Z</t></r>"
+    assert read(document, "count(//a) > 1", "boolean") == (True, [])
+    assert read(document, "string(//none)", "int") == (None, [])
+    assert "missing or is no number" in read(document, "//none * 2", "double")[1][0]["message"]
+    assert read(document, "sum(//a)", "decimal(5,2)")[1][0]["value"] == "0.30000000000000004"
+    assert read(document, "sum(//a/xs:decimal(.))", "decimal(5,2)", language="xpath3") == (Decimal("0.3"), [])
+    assert read(document, "tokenize('1 2')", "array<int>", language="xpath3") == ([1, 2], [])
+    assert read(document, "xs:integer(//t)", "int", language="xpath3")[1][0]["kind"] == "dynamic_error"
+    cut = read(document, r"replace(//t, '(\.\d{6})\d+', '$1')", "timestamp")
+    assert cut == (datetime(2026, 5, 4, 13, 30, 0, 123456, UTC), [])
+
+
+def test_the_current_time_is_the_arrival() -> None:
+    noon = datetime(2026, 5, 1, 12, tzinfo=UTC)
+    fields = Fields({"now": ("current-dateTime()", "timestamp")}, language="xpath3")
+    assert Broker().match_batch([Document("d", "<a/>", arrival=noon)], fields=fields).fields["now"][0].as_py() == noon
+
+
+@pytest.mark.parametrize(
+    "options", [{"namespaces": {"": "urn:2"}}, {"namespaces": {"": ["urn:1", "urn:2"]}}, {"ignore_namespaces": True}]
+)
+def test_namespaces(options: dict[str, Any]) -> None:
+    fields = pickle.loads(pickle.dumps(Fields({"b": {"path": "/a/b"}, "same": ["/a/b", "int"]}, **options)))
+    report = Broker().match_batch(pa.array(["<a xmlns='urn:2'><b>1</b></a>"]), fields=fields)
+    assert report.fields.to_pylist() == [{"b": "1", "same": 1}]
+
+
+@pytest.mark.parametrize(
+    ("limits", "path", "setting"),
+    [
+        (Limits(cost_limit=20_000), "//a[count(preceding::a) > count(following::a)]", "cost_limit"),
+        (Limits(output_bytes=2_000), "//a", "output_bytes"),
+    ],
+)
+def test_a_field_beyond_the_limits_spoils_no_other(limits: Limits, path: str, setting: str) -> None:
+    fields = {"before": "/r/@n", "large": (path, "array<date>"), "after": ("count(//a)", "int")}
+    report = Broker(BrokerSettings(limits=limits)).match_batch([f"<r n='x'>{'<a>1</a>' * 500}</r>"], fields=fields)
+    assert report.fields.to_pylist() == [{"before": "x", "large": None, "after": 500}]
+    [error] = report.field_errors.to_pylist()
+    assert (error["field"], error["kind"]) == ("large", "cost_limit")
+    assert setting in error["message"]
+
+
+@pytest.mark.parametrize(
+    ("given", "reason"),
+    [
+        ("/order[", "column 8"),
+        ("/s:order", "prefix"),
+        (("/order", "money"), "'money' is no type"),
+        (("/order", "array<array<int>>"), "is no type"),
+        (("/order", "decimal(39,2)"), "precision must be 1 to 38"),
+        (("/order", "decimal(2,3)"), "scale"),
+        (("/order", "int", "more"), "a pair of path and type"),
+        ({"path": "/order", "typ": "int"}, "a mapping of path and type"),
+        (None, "must be a path"),
+    ],
+)
+def test_a_wrong_field_is_named_at_once(given: Any, reason: str) -> None:
+    with pytest.raises(SettingsError, match=rf"^field 'total': .*{reason}"):
+        Broker().match_batch([], fields={"fine": "/a", "total": given})
+
+
+@pytest.mark.parametrize("fields", [{"": "/a"}, {1: "/a"}, {"a": "/a", "A": "/b"}, ["/a"], "/a"])
+def test_wrong_names(fields: Any) -> None:
+    with pytest.raises(SettingsError, match=r"^field"):
+        Broker().match_batch([], fields=fields)
