@@ -3,12 +3,29 @@
 from __future__ import annotations
 
 import pyarrow as pa
+from pyspark.sql import types
 from pyspark.sql.types import ArrayType, BinaryType, DataType, LongType, StringType, StructField, StructType
 
-__all__ = ["JOINED", "MATCHES", "REASON", "WITNESSES", "arrow_type"]
+from sardonyx.fields import Fields
+
+__all__ = ["FIELD_ERRORS", "JOINED", "MATCHES", "REASON", "WITNESSES", "arrow_type", "field_types", "matches_type"]
 
 _STRING, _LONG = StringType(), LongType()
-_ARROW_TYPES: dict[DataType, pa.DataType] = {_STRING: pa.string(), _LONG: pa.int64(), BinaryType(): pa.binary()}
+_ARROW_TYPES: dict[DataType, pa.DataType] = {
+    _STRING: pa.string(),
+    BinaryType(): pa.binary(),
+    types.BooleanType(): pa.bool_(),
+    types.ByteType(): pa.int8(),
+    types.ShortType(): pa.int16(),
+    types.IntegerType(): pa.int32(),
+    _LONG: pa.int64(),
+    types.FloatType(): pa.float32(),
+    types.DoubleType(): pa.float64(),
+    types.DateType(): pa.date32(),
+    types.TimestampType(): pa.timestamp("us", "UTC"),
+    types.TimestampNTZType(): pa.timestamp("us"),
+}
+_SPARK_TYPES = {pa.large_string(): _STRING} | {arrow: spark for spark, arrow in _ARROW_TYPES.items()}
 
 
 def _struct(*columns: tuple[str, DataType]) -> StructType:
@@ -21,7 +38,27 @@ def arrow_type(kind: DataType) -> pa.DataType:
         return pa.struct([(field.name, arrow_type(field.dataType)) for field in kind.fields])
     if isinstance(kind, ArrayType):
         return pa.list_(pa.field("element", arrow_type(kind.elementType)))
+    if isinstance(kind, types.DecimalType):
+        return pa.decimal128(kind.precision, kind.scale)
     return _ARROW_TYPES[kind]
+
+
+def _spark_type(kind: pa.DataType) -> DataType:
+    if pa.types.is_list(kind):
+        return ArrayType(_spark_type(kind.value_type))
+    return types.DecimalType(kind.precision, kind.scale) if pa.types.is_decimal(kind) else _SPARK_TYPES[kind]
+
+
+def field_types(fields: Fields) -> StructType:
+    """The type of the member `fields` of a matcher column."""
+    return _struct(*((field.name, _spark_type(field.type)) for field in fields.schema))
+
+
+def matches_type(fields: Fields | None) -> StructType:
+    """The type of a matcher column: `MATCHES`, and with fields also the members `fields` and `field_errors`."""
+    if fields is None:
+        return MATCHES
+    return StructType([*MATCHES, *_struct(("fields", field_types(fields)), ("field_errors", FIELD_ERRORS))])
 
 
 REASON = _struct(("kind", _STRING), ("message", _STRING), ("line", _LONG), ("column", _LONG))
@@ -33,6 +70,9 @@ _UNDECIDED = ArrayType(_struct(("subscription_id", _STRING), *((field.name, fiel
 MATCHES = _struct(("notifications", ArrayType(_struct(*_NOTIFICATION))), ("error", REASON), ("undecided", _UNDECIDED))
 """The value of a matcher column: the `notifications` of a document, the `error` of one that could not be matched (else
 null), and the subscriptions that were left `undecided` on it, because they cost too much or failed."""
+
+FIELD_ERRORS = ArrayType(_struct(*((name, _STRING) for name in ("field", "value", "kind", "message"))))
+"""The values of a document's fields that are null because they could not be cast or computed."""
 
 JOINED = _struct(("document_id", _STRING), *_NOTIFICATION, ("document_ids", ArrayType(_STRING)), ("error", REASON))
 """The rows that joins give: notifications, with the documents that were joined in `document_ids` and the last of them

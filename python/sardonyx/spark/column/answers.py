@@ -17,8 +17,10 @@ __all__ = ["answers", "with_errors"]
 FIRST_DOCUMENTS = 16
 """Documents of a task's first call of the core; what they gave says how many the next call may be about."""
 
-Ask = Callable[[pa.RecordBatch], tuple[pa.RecordBatch, pa.RecordBatch]]
-"""Calls the core for documents; returns results and errors, whose first column is the row number `document`."""
+Tables = tuple[pa.RecordBatch, ...]
+"""Results, errors and any further tables. The first column of each is the row number `document`."""
+Ask = Callable[[pa.RecordBatch], Tables]
+"""Calls the core for documents."""
 _Reasons = dict[int, tuple[str, str]]
 """By row, the kind and message of an error."""
 
@@ -31,8 +33,8 @@ def answers(
     index: IndexReference,
     ask: Ask,
     wanted_bytes: int = OUTPUT_BYTES,
-) -> Iterator[tuple[pa.RecordBatch, pa.RecordBatch, pa.RecordBatch]]:
-    """Each portion of a task's documents, in order, with its results and its errors.
+) -> Iterator[tuple[pa.RecordBatch, ...]]:
+    """Each portion of a task's documents, in order, followed by its `Tables`.
 
     `names` are those of the columns: `payload`, `document_id`, `stream` and any others. `undated` has the text of each
     `timestamp` that is still to be read. Raises `SettingsError` if the payload is neither binary nor text.
@@ -52,12 +54,10 @@ def answers(
             while start < documents.num_rows:
                 part = documents.slice(start, asked)
                 rows = range(part.num_rows) if reasons else ()
-                found, errors = _answer(
-                    part, {row: reasons[start + row] for row in rows if start + row in reasons}, ask
-                )
-                yield part, found, errors
+                tables = _answer(part, {row: reasons[start + row] for row in rows if start + row in reasons}, ask)
+                yield part, *tables
                 start += part.num_rows
-                given = found.get_total_buffer_size() + errors.get_total_buffer_size()
+                given = sum(table.get_total_buffer_size() for table in tables)
                 fitting = part.num_rows * wanted_bytes // max(given, 1)
                 asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
 
@@ -71,8 +71,8 @@ def with_errors(errors: pa.RecordBatch, more: pa.RecordBatch) -> pa.RecordBatch:
     return pa.record_batch(columns, schema=errors.schema).sort_by("document")
 
 
-def _answer(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tuple[pa.RecordBatch, pa.RecordBatch]:
-    """Results and errors of documents, of which the `refused` ones are not handed to the core."""
+def _answer(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> Tables:
+    """The tables for documents, of which the `refused` ones are not handed to the core."""
     try:
         return _ask_without(documents, refused, ask)
     except pa.ArrowException:  # the core validates strings, so valid ones need no pass here
@@ -81,14 +81,16 @@ def _answer(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tuple[pa.
         return _ask_without(documents, invalid | refused, ask)
 
 
-def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+def _ask_without(documents: pa.RecordBatch, refused: _Reasons, ask: Ask) -> Tables:
     if not refused:
-        found, errors = ask(documents)
-        return found, errors.sort_by("document") if errors.num_rows > 1 else errors
+        found, errors, *others = ask(documents)
+        return found, errors.sort_by("document") if errors.num_rows > 1 else errors, *others
     rows = pa.array(np.delete(np.arange(documents.num_rows), list(refused)), pa.uint32())
-    found, errors = (each.set_column(0, "document", rows.take(each["document"])) for each in ask(documents.take(rows)))
+    tables = ask(documents.take(rows))
+    found, errors, *others = (each.set_column(0, "document", rows.take(each["document"])) for each in tables)
     kinds, messages = zip(*refused.values(), strict=True)
-    return found, with_errors(errors, pa.record_batch({"document": list(refused), "kind": kinds, "message": messages}))
+    more = pa.record_batch({"document": list(refused), "kind": kinds, "message": messages})
+    return found, with_errors(errors, more), *others
 
 
 def _with_times(documents: pa.RecordBatch) -> pa.RecordBatch:

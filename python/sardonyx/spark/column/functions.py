@@ -14,9 +14,10 @@ from typing import Any
 
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
-from pyspark.sql.types import StructField
+from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.generations import Generation
 from sardonyx.model import DeadLetter, to_microseconds
 from sardonyx.notification_ids import IdRule, NotificationIds
@@ -26,7 +27,7 @@ from sardonyx.spark.column.population import Population, given_limits, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import ColumnTask, MatchTask, WrappedTask
 from sardonyx.spark.column.udf import column_function, sql_function
-from sardonyx.spark.schemas import MATCHES
+from sardonyx.spark.schemas import MATCHES, REASON
 
 __all__ = ["Matcher", "as_column", "as_text", "dead_letter_rows", "match_counts", "matcher", "notification_rows"]
 
@@ -86,19 +87,29 @@ class Matcher:
         self,
         payload: str | Column,
         *,
-        document_id: str | Column,
+        document_id: str | Column | None = None,
         stream: str | Column | None = None,
         arrival: str | Column | datetime | None = None,
+        fields: GivenFields = None,
     ) -> Column:
-        """A column with the notifications of each document, or its error; docs/guides/spark.md describes its fields.
+        """A column with the notifications of each document, or its error; docs/guides/spark.md describes its members.
 
         `payload` is binary (decoded as the document declares; it may be compressed) or a string (already decoded).
         `document_id` is read as a string; notification ids depend on it. `stream` is the document's stream, for
         subscriptions that read only one. `arrival` is the value of `current-dateTime()` for the document. By default,
         and where it is null, that is Spark's `current_timestamp()`, which stays the same when Spark retries a task or
         replays a micro-batch. Needs an active Spark session, which ships the index to the executors.
+
+        `fields` is a `sardonyx.Fields`, or its mapping. These typed values are read in the same parse, into the members
+        `fields` and `field_errors`; a wrong field raises `SettingsError`. Only a matcher without subscriptions needs no
+        `document_id`.
+
+            matches("payload", document_id="id", fields={"total": ("/order/total", "decimal(12,2)")})
         """
-        return self._column(payload, document_id, stream, arrival)
+        if document_id is None and len(self):
+            raise TypeError("document_id is missing: name the column of ids, on which notification ids depend")
+        names = sf.lit("") if document_id is None else document_id
+        return self._column(payload, names, stream, arrival, fields=given_fields(fields))
 
     def _column(
         self,
@@ -107,28 +118,29 @@ class Matcher:
         stream: str | Column | None,
         arrival: str | Column | datetime | None,
         profile: Mapping[str, Any] | None = None,
+        fields: Fields | None = None,
     ) -> Column:
         """With the fields of a `profile`, the driver logs the documents that it does not recognise."""
-        task: ColumnTask = MatchTask(self.index.reference(), ids=self._ids, profile=profile)
+        task: ColumnTask = MatchTask(self.index.reference(), ids=self._ids, profile=profile, fields=fields)
         if profile is not None:
             task = WrappedTask(logging_on_driver(task, SparkSession.active()), task.kind)
         arguments = (as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
         column: Column = column_function(task)(*arguments)
         return column
 
-    def register(self, name: str, spark: SparkSession | None = None) -> None:
+    def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
         """Make the column available to Spark SQL as a temporary function.
 
         It is called as `name(payload, document_id[, stream[, arrival]])`, where `arrival` is `unix_micros()` of a
         timestamp. Without one, each task reads the clock.
         It belongs to `spark` (default: the active session), and replaces a function of that name. Id and stream must be
-        strings or integers; other arguments fail the query with `SettingsError`.
+        strings or integers; other arguments fail the query with `SettingsError`. `fields` is as for the column.
 
             matcher("subscriptions.yaml").register("matches")
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
-        session = spark or SparkSession.active()
-        session.udf.register(name, sql_function(MatchTask(self.index.reference(session), ids=self._ids)))
+        session, typed = spark or SparkSession.active(), given_fields(fields)
+        session.udf.register(name, sql_function(MatchTask(self.index.reference(session), ids=self._ids, fields=typed)))
 
 
 def as_column(given: str | Column | None) -> Column:
@@ -162,47 +174,75 @@ def as_timestamp(given: str | Column | datetime) -> Column:
 def notification_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:
     """A row for each notification: the columns of its document, `subscription_id`, `notification_id` and `result`.
 
-    `matches` is the name of the column that a `Matcher` made, which is dropped. Documents without notifications have
-    no row.
+    `matches` is the name of the column that a `Matcher` made, which is dropped; its fields become the last columns.
+    Documents without notifications have no row. Raises `SettingsError` if two columns would have one name.
     """
-    return _each(documents, matches, sf.col(f"{quoted(matches)}.notifications"), MATCHES["notifications"])
+    added, fields = MATCHES["notifications"].dataType.elementType.names, _field_names(documents, matches)  # type: ignore[attr-defined]
+    taken = {name.lower() for name in (*added, *documents.columns) if name != matches}
+    if both := [name for name in fields if name.lower() in taken]:
+        raise SettingsError(f"field {both[0]!r}: notification rows have a column of this name already; rename one")
+    typed = [sf.col(f"{quoted(matches)}.fields.{quoted(name)}").alias(name) for name in fields]
+    return _each(documents, matches, sf.col(f"{quoted(matches)}.notifications"), added, *typed)
 
 
 def dead_letter_rows(documents: DataFrame, matches: str = "matches") -> DataFrame:
     """A row for each error: the columns of its document, `subscription_id`, `kind`, `message`, `line` and `column`.
 
-    `subscription_id` is null if the document itself could not be processed. Otherwise it is the subscription that
-    failed on it.
+    `subscription_id` is the subscription that failed on the document, and null if the document itself could not be
+    processed. If the column has fields, their errors have rows too, and the columns `field` and `value` are added.
     """
-    error = sf.col(f"{quoted(matches)}.error")
-    reason = [error[name].alias(name) for name in ("kind", "message", "line", "column")]
-    whole = sf.struct(sf.lit(None).cast("string").alias("subscription_id"), *reason)
-    undecided = sf.col(f"{quoted(matches)}.undecided")
-    return _each(
-        documents, matches, sf.when(error.isNull(), undecided).otherwise(sf.array(whole)), MATCHES["undecided"]
-    )
+    added = {"subscription_id": "string", **{each.name: each.dataType.simpleString() for each in REASON}}
+    has_fields = bool(_field_names(documents, matches))
+    if has_fields:
+        added |= {"field": "string", "value": "string"}
+
+    def letter(source: Column, *known: str) -> Column:
+        values = {name: source[name] if name in known else sf.lit(None).cast(kind) for name, kind in added.items()}
+        return sf.struct(*(value.alias(name) for name, value in values.items()))
+
+    error, letters = sf.col(f"{quoted(matches)}.error"), sf.col(f"{quoted(matches)}.undecided")
+    if has_fields:
+        of_fields = sf.col(f"{quoted(matches)}.field_errors")
+        letters = sf.concat(
+            sf.transform(letters, lambda each: letter(each, "subscription_id", *REASON.names)),
+            sf.transform(of_fields, lambda each: letter(each, "field", "value", "kind", "message")),
+        )
+    whole = sf.array(letter(error, *REASON.names))
+    return _each(documents, matches, sf.when(error.isNull(), letters).otherwise(whole), list(added))
 
 
-def match_counts(matches: str = "matches") -> list[Column]:
+def match_counts(matches: str = "matches", *, fields: bool = False) -> list[Column]:
     """Counters for `DataFrame.observe`, which needs no second pass over the documents.
 
     They are `documents`, `matched_documents`, `notifications`, `dead_letters` (documents that could not be matched) and
-    `undecided_pairs` (subscriptions left undecided on a document).
+    `undecided_pairs` (subscriptions left undecided on a document). For a column with `fields`, `field_errors` is added.
     """
-    notifications = sf.size(f"{quoted(matches)}.notifications")
+
+    def total(member: str) -> Column:
+        return sf.coalesce(sf.sum(sf.size(f"{quoted(matches)}.{member}")), sf.lit(0))
+
     return [
         sf.count(sf.lit(1)).alias("documents"),
-        sf.count_if(notifications > 0).alias("matched_documents"),
-        sf.coalesce(sf.sum(notifications), sf.lit(0)).alias("notifications"),
+        sf.count_if(sf.size(f"{quoted(matches)}.notifications") > 0).alias("matched_documents"),
+        total("notifications").alias("notifications"),
         sf.count(f"{quoted(matches)}.error").alias("dead_letters"),
-        sf.coalesce(sf.sum(sf.size(f"{quoted(matches)}.undecided")), sf.lit(0)).alias("undecided_pairs"),
+        total("undecided").alias("undecided_pairs"),
+        *([total("field_errors").alias("field_errors")] if fields else []),
     ]
 
 
-def _each(documents: DataFrame, matches: str, elements: Column, field: StructField) -> DataFrame:
-    """A row for each element of an array; `field` is the one of `MATCHES` that has its type."""
+def _field_names(documents: DataFrame, matches: str) -> list[str]:
+    """The names of the fields in a matcher column, whose name Spark takes in any case."""
+    for column in sorted(documents.schema, key=lambda column: column.name != matches):
+        kind = column.dataType
+        if column.name.lower() == matches.lower() and isinstance(kind, StructType):
+            return kind["fields"].dataType.names if "field_errors" in kind.names else []  # type: ignore[attr-defined]
+    return []
+
+
+def _each(documents: DataFrame, matches: str, elements: Column, added: list[str], *more: Column) -> DataFrame:
+    """A row for each element of an array of structs, whose members are `added`."""
     others = [name for name in documents.columns if name != matches]
-    added = field.dataType.elementType.names  # type: ignore[attr-defined]
     if both := [name for name in others if name.lower() in added]:
         raise SettingsError(f"the documents have a column {both[0]!r} already, which is added here; rename yours")
-    return documents.select(*(sf.col(quoted(name)) for name in others), sf.inline(elements))
+    return documents.select(*(sf.col(quoted(name)) for name in others), sf.inline(elements), *more)

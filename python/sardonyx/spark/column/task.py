@@ -15,9 +15,10 @@ from pyspark.sql.types import StructType
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.spark.column.answers import answers, with_errors
-from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type
+from sardonyx.spark.column.answers import Tables, answers, with_errors
+from sardonyx.spark.schemas import FIELD_ERRORS, MATCHES, WITNESSES, arrow_type, matches_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, row_bytes, spans, structs
 
 __all__ = ["ColumnTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
@@ -36,8 +37,9 @@ _ARGUMENTS = ("payload", "document_id", "stream")
 class ColumnTask(Protocol):
     """A function from columns of documents to one struct for each document."""
 
-    kind: StructType
-    """The struct's type."""
+    @property
+    def kind(self) -> StructType:
+        """The struct's type."""
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Handle the batches of one task; gives as many values as documents, in their order."""
@@ -57,14 +59,19 @@ class WrappedTask:
 
 @dataclass(frozen=True, slots=True)
 class MatchTask:
-    """`payload`, `document_id` and optionally `stream` and `arrival` in, `MATCHES` out."""
+    """`payload`, `document_id` and optionally `stream` and `arrival` in, `MATCHES` and any fields out."""
 
     index: IndexReference
     output_bytes: int = OUTPUT_BYTES
     ids: NotificationIds = field(default_factory=NotificationIds)
     profile: Mapping[str, Any] | None = None
     """The fields of a profile; documents that it does not recognise are logged."""
-    kind = MATCHES
+    fields: Fields | None = None
+
+    @property
+    def kind(self) -> StructType:
+        """The struct's type."""
+        return matches_type(self.fields)
 
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Match all batches of one task."""
@@ -74,19 +81,31 @@ class MatchTask:
 
             check = FormatCheck(self.profile)
 
-        def ask(documents: pa.RecordBatch) -> tuple[pa.RecordBatch, pa.RecordBatch]:
+        reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
+
+        def ask(documents: pa.RecordBatch) -> Tables:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
             routing = None if check is None else check.index
-            tables = index.match_batch(payloads, streams, routing=routing, arrivals_us=arrivals)
-            matches, errors, *recognised = map(pa.record_batch, tables)
+            matches, errors, *others = index.match_batch(
+                payloads, streams, routing=routing, arrivals_us=arrivals, fields=reader
+            )
             if check is not None:
-                check.add(documents, recognised[0], errors)
-            return matches, errors
+                check.add(documents, others[0], errors)
+            if reader is None:
+                return matches, errors
+            values, field_errors = others[-2:]
+            records = {"document": _numbers(documents), "fields": values.to_struct_array().cast(members[-2].type)}
+            return matches, errors, pa.record_batch(records), field_errors
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
         given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
-        for part, matches, errors in answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes):
-            yield from self._values(part, *_within_budget(matches, errors, budget))
+        portions = answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes)
+        for part, matches, errors, *of_fields in portions:
+            added, start = _field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0
+            for values in self._values(part, *_within_budget(matches, errors, budget)):
+                own = [member.slice(start, len(values)) for member in added]
+                yield pa.StructArray.from_arrays([*values.flatten(), *own], fields=members) if own else values
+                start += len(values)
         if check is not None:
             check.warn()
 
@@ -104,7 +123,7 @@ class MatchTask:
             if "result" in columns:
                 columns["result"] = columns["result"].dictionary_decode()
             rows = pa.record_batch(columns)
-            notifications = _lists(starts[first : last + 1] - starts[first], rows, MATCHES["notifications"])
+            notifications = _lists(starts[first : last + 1] - starts[first], rows, MATCHES["notifications"].dataType)
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
             yield pa.StructArray.from_arrays(parts, fields=list(_MATCHES))
 
@@ -130,7 +149,7 @@ class WitnessTask:
         for part, witnesses, errors in self.portions(columns):
             places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
             parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
-            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"]))
+            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"].dataType))
             fields = list(arrow_type(WITNESSES))
             cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
             yield pa.StructArray.from_arrays(cast, fields=fields)
@@ -234,6 +253,19 @@ def _within_budget(
     return matches.filter(~excess), with_errors(errors, pa.record_batch(letters))
 
 
+def _field_members(
+    documents: int, errors: pa.RecordBatch, records: pa.RecordBatch, field_errors: pa.RecordBatch
+) -> tuple[pa.Array, pa.Array]:
+    """`fields` and `field_errors` of each document. `fields` is null if the document has an `error`."""
+    values = records.column("fields")
+    if errors.num_rows:
+        places = np.full(documents, -1)
+        places[records.column("document").to_numpy()] = np.arange(records.num_rows)
+        places[errors.column("document").filter(errors.column("subscription_id").is_null()).to_numpy()] = -1
+        values = values.take(pa.array(places, mask=places < 0))
+    return values, _lists(_starts(documents, field_errors), field_errors, FIELD_ERRORS)
+
+
 def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:
     """`error` and `undecided` of each document."""
     if not errors.num_rows:
@@ -243,7 +275,7 @@ def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]
     whole, pairs = errors.filter(pc.invert(of_pairs)), errors.filter(of_pairs)
     places = pc.index_in(pa.array(np.arange(documents)), value_set=whole.column("document").cast(pa.int64()))
     error = structs(whole, MATCHES["error"].dataType).take(places)
-    return error, _lists(_starts(documents, pairs), pairs, MATCHES["undecided"])
+    return error, _lists(_starts(documents, pairs), pairs, MATCHES["undecided"].dataType)
 
 
 def _starts(documents: int, rows: pa.RecordBatch) -> Any:
@@ -251,8 +283,8 @@ def _starts(documents: int, rows: pa.RecordBatch) -> Any:
     return np.searchsorted(rows.column("document").to_numpy(), np.arange(documents + 1))
 
 
-def _lists(starts: Any, rows: pa.RecordBatch, field: Any) -> pa.Array:
-    return pa.ListArray.from_arrays(pa.array(starts, pa.int32()), structs(rows, field.dataType.elementType))
+def _lists(starts: Any, rows: pa.RecordBatch, kind: Any) -> pa.Array:
+    return pa.ListArray.from_arrays(pa.array(starts, pa.int32()), structs(rows, kind.elementType))
 
 
 def _numbers(documents: pa.RecordBatch) -> pa.Array:

@@ -1,0 +1,135 @@
+"""Typed fields in the column and in the SQL function. Only what Spark 3.5 and Spark Connect offer is used here."""
+
+from __future__ import annotations
+
+import gzip
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import pytest
+
+pytest.importorskip("pyspark")
+import pyarrow as pa
+from pyspark.sql import functions as sf
+from tests.support import field_oracle
+
+from sardonyx import Fields, Limits, Subscription, _core
+from sardonyx.errors import SettingsError
+from sardonyx.spark import dead_letter_rows, match_counts, matcher, notification_rows, prepare
+from sardonyx.spark.column.shipping import ShippedIndex
+from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.schemas import MATCHES
+
+FIELDS = {"customer": "/order/customer", "total": ("/order/total", "decimal(12,2)")}
+ORDERS = [
+    ("big", b"<order><customer>Ann</customer><total>250.5</total></order>"),
+    ("broken", b"<order"),
+    ("comma", gzip.compress(b"<order><customer>Bob</customer><total>1,5</total></order>")),
+    (None, b"<order><customer>Cy</customer></order>"),
+    ("damaged", gzip.compress(b"<order/>")[:12]),
+    ("other", b"<other/>"),
+]
+SUBSCRIPTIONS = [("all", "/order"), ("over", "/order[total > 100]")]
+
+
+@pytest.fixture
+def orders(spark):
+    return spark.createDataFrame(ORDERS, "id string, payload binary").coalesce(1)
+
+
+def test_fields_are_those_of_lxml_in_every_encoding(spark):
+    rows, wanted = [], []
+    for document in field_oracle.documents(8):
+        for form in field_oracle.forms(document):
+            rows.append((len(rows), form))
+            wanted.append(field_oracle.expected(document))
+    column = matcher([])("payload", fields=Fields(field_oracle.FIELDS, field_oracle.NAMESPACES))
+    frame = spark.createDataFrame(rows, "n int, payload binary").coalesce(1).select("n", column.alias("m"))
+    found = [row.m for row in sorted(frame.collect())]
+    assert [(each.error, each.field_errors) for each in found] == [(None, [])] * len(rows)
+    values = [each.fields.asDict() for each in found]
+    assert [each | {"sent": each["sent"] and each["sent"].astimezone(UTC)} for each in values] == wanted
+
+
+def test_every_type_arrives_as_that_of_spark(spark):
+    moment = datetime(2026, 5, 4, 13, 30, 0, 123456)
+    cases = {
+        "string": ("é", "é"),
+        "boolean": ("true", True),
+        "tinyint": ("-128", -128),
+        "smallint": ("300", 300),
+        "int": ("70000", 70000),
+        "bigint": ("9007199254740993", 9007199254740993),
+        "float": ("0.5", 0.5),
+        "double": ("0.1", 0.1),
+        "decimal(38,10)": ("1" * 28 + ".0000000001", Decimal("1" * 28 + ".0000000001")),
+        "date": ("2026-05-04", date(2026, 5, 4)),
+        "timestamp": ("2026-05-04T15:30:00.123456+02:00", moment.replace(tzinfo=UTC).astimezone().replace(tzinfo=None)),
+        "timestamp_ntz": (moment.isoformat(), moment),
+    }
+    kinds = [(f"/r/v{n}", kind) for n, scalar in enumerate(cases) for kind in (scalar, f"array<{scalar}>")]
+    document = "".join(f"<v{n}>{text}</v{n}>" for n, (text, _) in enumerate(cases.values()))
+    column = matcher([])("payload", fields={f"f{n}": each for n, each in enumerate(kinds)})
+    documents = spark.createDataFrame([(f"<r>{document}</r>",), ("<r/>",)], "payload string").coalesce(1)
+    typed = documents.select(column.alias("m")).select("m.fields.*")
+    assert [kind for _, kind in typed.dtypes] == [kind for _, kind in kinds]
+    full, empty = typed.collect()
+    assert list(full) == [each for _, value in cases.values() for each in (value, [value])]
+    assert set(empty) == {None}
+
+
+def test_fields_follow_notifications_and_errors_are_dead_letters(orders):
+    matches = matcher(SUBSCRIPTIONS)
+    matched = orders.select("id", matches("payload", document_id="id", fields=FIELDS).alias("matches"))
+    ann, bob = ("Ann", Decimal("250.50")), ("Bob", None)
+    assert [row.matches.fields for row in matched.collect()] == [ann, None, bob, None, None, (None, None)]
+    rows = notification_rows(matched)
+    assert rows.columns == ["id", "subscription_id", "notification_id", "result", "customer", "total"]
+    found = sorted(rows.drop("notification_id", "result").collect())
+    assert found == [("big", "all", *ann), ("big", "over", *ann), ("comma", "all", *bob)]
+    letters = dead_letter_rows(matched).collect()
+    assert [(row.id, row.field, row.value) for row in letters if row.kind == "cast"] == [("comma", "total", "1,5")]
+    assert [row.id for row in letters if row.field is None] == ["broken", None, "damaged"]
+    assert matched.agg(*match_counts(fields=True)).first() == (6, 2, 3, 3, 0, 1)
+
+
+def test_the_sql_function(spark, orders):
+    matcher(SUBSCRIPTIONS).register("typed_matches", spark, fields=FIELDS)
+    orders.createOrReplaceTempView("typed_orders")
+    query = """SELECT sum(m.fields.total), count(m.fields.customer), sum(size(m.field_errors))
+               FROM (SELECT typed_matches(payload, id) AS m FROM typed_orders)"""
+    assert spark.sql(query).first() == (Decimal("250.50"), 2, 1)
+
+
+def test_without_fields_the_schemas_stay(orders):
+    matched = orders.select(matcher(SUBSCRIPTIONS)("payload", document_id="id").alias("matches"))
+    assert matched.schema["matches"].dataType == MATCHES
+    assert notification_rows(matched).columns == ["subscription_id", "notification_id", "result"]
+    assert dead_letter_rows(matched).columns == ["subscription_id", "kind", "message", "line", "column"]
+
+
+def test_mistakes_are_errors_before_the_job(orders):
+    matches = matcher(SUBSCRIPTIONS)
+    with pytest.raises(SettingsError, match="field 'total': 'money' is no type"):
+        matches("payload", document_id="id", fields={"total": ("/order/total", "money")})
+    with pytest.raises(TypeError, match="document_id is missing"):
+        matches("payload", fields=FIELDS)
+    for name in ("ID", "result"):
+        column = matches("payload", document_id=sf.lit("d"), fields={name: "/order"})
+        with pytest.raises(SettingsError, match=f"field '{name}': notification rows have a column of this name"):
+            notification_rows(orders.select("id", column.alias("matches")))
+
+
+def test_a_task_parses_once_and_keeps_fields_with_their_documents(spark, monkeypatch):
+    copy = Subscription("copy", "<c>{/a}</c>", "xquery")
+    shipped = ShippedIndex(prepare([copy]).generation, Limits())
+    monkeypatch.setattr("pyspark.SparkFiles.get", lambda _name: str(shipped.generation.path))
+    task = MatchTask(shipped.reference(spark), output_bytes=1000, fields=Fields({"n": ("/a", "int")}))
+    texts = [str(n) if n % 7 else "x" for n in range(100)]
+    before = _core.parse_count()
+    arrays = list(task([(pa.array([f"<a>{text}</a>" for text in texts]), pa.array(texts))]))
+    assert _core.parse_count() - before == len(texts)
+    assert len(arrays) > 20
+    for text, value in zip(texts, pa.chunked_array(arrays).to_pylist(), strict=True):
+        assert value["notifications"][0]["result"] == f"<c><a>{text}</a></c>"
+        assert (value["fields"]["n"], len(value["field_errors"])) == ((None, 1) if text == "x" else (int(text), 0))
