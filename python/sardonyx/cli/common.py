@@ -68,11 +68,13 @@ ARRIVAL = click.option(
 """The option that makes answers repeatable."""
 
 
-def sources_option(others: str = "or a folder of these") -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+def sources_option(
+    others: str = "or a folder of these", required: bool = True
+) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """The option `-s`; `others` is what it takes besides files."""
     kinds = f".txt (one XPath per line), .xq (one XQuery), .csv, .tsv, .xlsx, .json, .jsonl, .yaml, .parquet, {others}"
     return click.option(
-        "-s", "--subscriptions", "sources", type=SOURCES, multiple=True, required=True,
+        "-s", "--subscriptions", "sources", type=SOURCES, multiple=True, required=required,
         help=f"Subscriptions: {kinds}. May be repeated.",
     )  # fmt: skip
 
@@ -99,14 +101,14 @@ def reading_options(command: Callable[..., Any]) -> Callable[..., Any]:
     return naming_options(limits(command))
 
 
-def subscription_options(command: Callable[..., Any]) -> Callable[..., Any]:
+def subscription_options(command: Callable[..., Any], required: bool = True) -> Callable[..., Any]:
     """The options that say which subscriptions to use, and how to read and bound them."""
     dtd = click.option(
         "--dtd", type=click.Path(exists=True, dir_okay=False), metavar="FILE",
         help="The DTD that most documents follow. Files get their entities from it. Its content models make "
         "transformations and the matcher xpush faster; a saved index keeps these.",
     )  # fmt: skip
-    return sources_option("a folder of these, or a saved index")(reading_options(dtd(command)))
+    return sources_option("a folder of these, or a saved index", required)(reading_options(dtd(command)))
 
 
 def settings_from(**options: Any) -> BrokerSettings:

@@ -8,9 +8,9 @@ import os
 import uuid
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
-__all__ = ["file_lock", "fsync_path", "read_json", "write_bytes", "write_json"]
+__all__ = ["file_lock", "fsync_path", "read_json", "replacing", "write_bytes", "write_json"]
 
 
 def fsync_path(path: Path) -> None:
@@ -22,13 +22,14 @@ def fsync_path(path: Path) -> None:
         os.close(descriptor)
 
 
-def write_bytes(path: Path, data: bytes) -> None:
-    """Write or replace a file: written aside, forced to the disk, renamed."""
+@contextlib.contextmanager
+def replacing(path: Path) -> Iterator[IO[bytes]]:
+    """A file that replaces `path` at the end of the block: written aside, forced to the disk, renamed."""
     path.parent.mkdir(parents=True, exist_ok=True)
     aside = path.with_name(f".{path.name}-{uuid.uuid4().hex}")
     try:
         with open(aside, "wb") as file:
-            file.write(data)
+            yield file
             file.flush()
             os.fsync(file.fileno())
         os.replace(aside, path)
@@ -36,6 +37,12 @@ def write_bytes(path: Path, data: bytes) -> None:
         aside.unlink(missing_ok=True)
         raise
     fsync_path(path.parent)
+
+
+def write_bytes(path: Path, data: bytes) -> None:
+    """Write or replace a file."""
+    with replacing(path) as file:
+        file.write(data)
 
 
 def write_json(path: Path, value: Mapping[str, Any]) -> None:

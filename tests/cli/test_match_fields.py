@@ -1,0 +1,124 @@
+"""`sardonyx match --field`: typed values in JSON lines, on the terminal, and in the table of `--output`."""
+
+import csv
+import gzip
+import json
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+from pyarrow import parquet
+
+from sardonyx.cli import codes, main
+
+FIELDS = ["-f", "who=/o/who", "-f", "total:decimal(20,2)=/o/total", "-f", "days:array<date>=//day[@on = 'y']"]
+LARGE = "123456789012345678.90"
+ROWS = [
+    {"document_id": "in/a.xml", "subscription_ids": ["1", "2"], "who": "Müller", "total": Decimal(LARGE), "days": None},
+    {"document_id": "in/b.xml.gz", "subscription_ids": [], "who": "=1+1", "total": -5, "days": [date(2026, 5, 4)]},
+]
+
+
+@pytest.fixture(autouse=True)
+def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A working folder with subscriptions and two orders."""
+    monkeypatch.chdir(tmp_path)
+    Path("q.txt").write_text("/o[total > 0]\n/o[who = 'Müller']\n", encoding="utf-8")
+    Path("in").mkdir()
+    Path("in/a.xml").write_text(f"<o><who>Müller</who><total>{LARGE}</total></o>", encoding="utf-16")
+    other = b"<o><who>=1+1</who><total>-5</total><day on='y'>2026-05-04</day></o>"
+    Path("in/b.xml.gz").write_bytes(gzip.compress(other))
+
+
+def match(*arguments: str) -> Result:
+    return CliRunner().invoke(main, ["match", *arguments])
+
+
+def lines(text: str) -> list[dict]:
+    return [json.loads(line, parse_float=Decimal) for line in text.splitlines()]
+
+
+@pytest.mark.parametrize("more", [[], ["--nodes"]])
+def test_json_lines_have_the_fields_of_every_parsed_document(more: list[str]) -> None:
+    Path("in/c.xml").write_text("<o><total>1,5</total></o>")
+    Path("in/d.xml").write_text("<o")
+    result = match("-s", "q.txt", *FIELDS, "--json", *more, "in")
+    found = lines(result.stdout)
+    a = {"who": "Müller", "total": Decimal(LARGE), "days": None}
+    assert [(line["document_id"], line.get("subscription_id"), line.get("fields")) for line in found] == [
+        ("in/a.xml", "1", a),
+        ("in/a.xml", "2", a),
+        ("in/b.xml.gz", None, {"who": "=1+1", "total": -5, "days": ["2026-05-04"]}),
+        ("in/c.xml", None, None),
+        ("in/c.xml", None, dict.fromkeys(a)),
+        ("in/d.xml", None, None),
+    ]
+    assert (found[3]["field"], found[3]["value"], found[3]["error"]["kind"]) == ("total", "1,5", "cast")
+    assert result.exit_code == codes.REFUSED
+
+
+@pytest.mark.parametrize("more", [[], ["--nodes"]])
+def test_the_terminal_shows_fields_without_subscriptions(more: list[str]) -> None:
+    result = match(*FIELDS, "-f", "ratio:float=0.1", "-f", "lost=/order/who", *more, "in")
+    assert result.exit_code == codes.FOUND
+    assert all(text in result.stdout for text in ("Müller", LARGE, '["2026-05-04"]', "0.1", "null"))
+    assert "0.1000" not in result.stdout
+    assert result.stderr.startswith("warning: field 'lost' is in no document")
+    assert result.stderr.count("warning") == 1
+
+
+def test_parquet_and_json_keep_types_and_texts() -> None:
+    Path("in/d.xml").write_text("<o")
+    assert match("-s", "q.txt", *FIELDS, "-o", "out.parquet", "in").exit_code == codes.REFUSED
+    assert parquet.read_table("out.parquet").to_pylist() == ROWS
+    match("-s", "q.txt", *FIELDS, "-o", "out.jsonl", "in")
+    assert lines(Path("out.jsonl").read_text()) == [ROWS[0], ROWS[1] | {"days": ["2026-05-04"]}]
+
+
+@pytest.mark.parametrize("formula", ["=1+1", "+1", "-1+2", "@SUM(A1)", " \n=1", "\t1", "\uff1d1"])
+def test_csv_is_safe_in_a_spreadsheet(formula: str) -> None:
+    Path("=c.xml").write_text(f"<o><who>{formula}</who><total>-5</total></o>", encoding="utf-8")
+    result = match("-s", "q.txt", *FIELDS, "-f", "@n:double=-1.5", "-o", "out.csv", "in/a.xml", "=c.xml")
+    with open("out.csv", encoding="utf-8", newline="") as file:
+        assert list(csv.reader(file)) == [
+            ["\ufeffdocument_id", "subscription_ids", "who", "total", "days", "'@n"],
+            ["in/a.xml", '["1", "2"]', "Müller", LARGE, "", "-1.5"],
+            ["'=c.xml", "[]", f"'{formula}", "-5.00", "", "-1.5"],
+        ]
+    assert "an apostrophe was put before 3 texts" in result.stderr
+
+
+def test_a_file_is_replaced_only_on_request() -> None:
+    Path("out.csv").write_text("mine")
+    refused = match("-s", "q.txt", "-o", "out.csv", "in")
+    assert (refused.exit_code, Path("out.csv").read_text()) == (codes.FAILED, "mine")
+    assert "--overwrite" in refused.stderr
+    assert match("-s", "q.txt", "-o", "out.csv", "--overwrite", "in").exit_code == codes.FOUND
+    assert len(Path("out.csv").read_text(encoding="utf-8").splitlines()) == 3
+
+
+def test_paths_use_the_prefixes_of_the_command() -> None:
+    Path("n.xml").write_text("<o xmlns='urn:o'><who>Ann</who></o>")
+    for options in (["-n", "p=urn:o", "-f", "who=/p:o/p:who"], ["--ignore-namespaces", "-f", "who=/o/who"]):
+        assert lines(match(*options, "--json", "n.xml").stdout)[0]["fields"] == {"who": "Ann"}
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ([], "Missing option '-s'"),
+        (["-f", "/o/who"], "NAME:TYPE=PATH"),
+        (["-f", "a=/o", "-f", "a:int=/o"], "'a' is given twice"),
+        (["-f", "a:money=/o"], "field 'a': 'money' is no type"),
+        (["-f", "a=/o["], "field 'a': "),
+        (["-f", "a=/o", "-o", "out.xlsx"], "must end in .parquet, .csv, .jsonl"),
+        (["-f", "document_id=/o", "-o", "out.csv"], "has a column of this name"),
+    ],
+)
+def test_mistakes(options: list[str], message: str) -> None:
+    result = match(*options, "in")
+    assert result.exit_code == codes.FAILED
+    assert message in result.stderr
+    assert sorted(path.name for path in Path().iterdir()) == ["in", "q.txt"]
