@@ -3,7 +3,9 @@
 Profiles: `quick` (in `make quick`), `ci` (the default, in `make test`) and `long` (by hand, for a night).
 """
 
+import os
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +13,10 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support import generated_data
+from tests.support.servers import postgresql
 from tests.support.shared_data import ABSENT, DATA, IS_GENERATED, IS_STRICT
 
+_SERVERS = pytest.StashKey[postgresql.Servers]()
 _COMMON = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}  # shared machines pause at any moment
 
 settings.register_profile("quick", max_examples=20, derandomize=True, **_COMMON)
@@ -27,13 +31,16 @@ def repository() -> Path:
     return Path(__file__).resolve().parents[1]
 
 
-@pytest.fixture(scope="session")
-def server() -> Iterator[str]:
-    """The URL of a PostgreSQL server. Its many short-lived databases need no vacuum, and no recovery from a crash."""
-    from tests.support.servers import postgresql  # imports PySpark
+@pytest.fixture
+def server(request: pytest.FixtureRequest) -> str:
+    """The URL of the PostgreSQL server that all workers share, or with the marker `private_server` of the worker's own.
 
-    with postgresql.running(autovacuum="off", full_page_writes="off") as url:
-        yield url
+    Its many short-lived databases need no vacuum, and no recovery from a crash.
+    """
+    name = f"private-{os.getpid()}" if request.node.get_closest_marker("private_server") else "shared"
+    connections = 100 * int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1))
+    servers = request.config.stash[_SERVERS]
+    return servers.url(name, autovacuum="off", full_page_writes="off", max_connections=str(connections))
 
 
 @pytest.fixture
@@ -46,11 +53,23 @@ def database(server: str) -> Iterator[str]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Make what replaces absent shared data, once and before the processes start that run tests beside each other."""
+    """Prepare what the workers share before they start: a folder for servers, and stand-ins for absent shared data."""
     if IS_STRICT and not DATA.is_dir():
         raise pytest.UsageError(f"SDX_TEST_STRICT is set, but {ABSENT}")
-    if IS_GENERATED and not hasattr(config, "workerinput"):
+    if hasattr(config, "workerinput"):
+        config.stash[_SERVERS] = postgresql.Servers(Path(config.workerinput["postgresql"]))
+        return
+    stack = ExitStack()
+    config.add_cleanup(stack.close)
+    config.stash[_SERVERS] = stack.enter_context(postgresql.servers())
+    if IS_GENERATED:
         generated_data.make()
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: Any) -> None:
+    """Tell a worker where the servers are."""
+    node.workerinput["postgresql"] = str(node.config.stash[_SERVERS].folder)
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:

@@ -124,6 +124,7 @@ def test_a_sequence_that_the_table_does_not_own(listener: Listener, database: st
     assert heard + listener.read() == ["slow", "fast"]
 
 
+@pytest.mark.private_server  # the order of transactions waits for those of all databases
 def test_a_sequence_with_a_cache(listener: Listener, database: str) -> None:
     """Each session draws from its own range, so only the order of transactions is safe."""
     sql(database, insert("a"))

@@ -37,6 +37,7 @@ def installed(server: str) -> str:
 
 
 @pytest.mark.parametrize("reinstalls", [False, True])
+@pytest.mark.private_server  # the order of transactions waits for those of all databases
 def test_in_database_matching_goes_on_from_every_position(installed: str, reinstalls: bool) -> None:
     positions, ids = zip(*json.loads((FIXTURES / "expected.json").read_text())["listen"], strict=True)
     with Store(installed, schema=SCHEMA) as store:

@@ -28,7 +28,7 @@ from tests.releases.writers.sql import ORDER, insert
 from tests.service.conftest import make, soon
 from tests.service.receiver import receiving
 from tests.sql.test_embedded import notified
-from tests.support.databases import APPLICATION, Database, empty_database, snapshot, sql, unchanged
+from tests.support.databases import ADVISORY_WAITS, APPLICATION, Database, empty_database, snapshot, sql, unchanged
 
 FIXTURES = Path(__file__).parents[1] / "releases" / "fixtures" / "f61aa92" / "sql"
 EXPECTED = json.loads((FIXTURES / "expected.json").read_text())
@@ -103,6 +103,7 @@ def test_sqlite_and_duckdb_go_on(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("reinstalls", [False, True])
+@pytest.mark.private_server  # the order of transactions waits for those of all databases
 def test_postgresql_goes_on_from_every_position(installed: str, reinstalls: bool) -> None:
     """Also from those where the order of transactions differs from that of numbers."""
     positions, ids = zip(*EXPECTED["listen"], strict=True)
@@ -192,7 +193,7 @@ def test_an_installation_outside_of_public_keeps_its_lock(installed: str) -> Non
         with psycopg.connect(installed) as slow:
             slow.execute("INSERT INTO own.document (document_id, payload) VALUES ('slow', '<new/>')")
             updating = pool.submit(update, store)
-            while not slow.execute("SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted").fetchall():
+            while not slow.execute(ADVISORY_WAITS).fetchall():
                 assert not updating.done()
         updating.result()
         sql(installed, "INSERT INTO own.document (document_id, payload) VALUES ('later', '<new/>')")

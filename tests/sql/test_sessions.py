@@ -19,7 +19,7 @@ from sardonyx.relational.installation import Position
 from sardonyx.store import Store
 from tests.sql.test_embedded import insert, letters, notified
 from tests.sql.test_waiting import SOON, make, told
-from tests.support.databases import empty_database, sql, unchanged
+from tests.support.databases import ADVISORY_WAITS, empty_database, sql, unchanged
 
 INSERT = "INSERT INTO document (document_id, payload) VALUES (%s, %s)"
 
@@ -92,7 +92,7 @@ def test_a_delay_that_comes_while_documents_are_matched(postgresql_store: Store)
         with store.writing() as other:
             other.exec_driver_sql("SELECT pg_advisory_xact_lock(1)")
             inserting = pool.submit(run, store, statement, large, large)
-            waits = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND objid = 1 AND NOT granted"
+            waits = f"{ADVISORY_WAITS} AND objid = 1"
             while not run(store, waits):
                 assert not inserting.done()
             store.register_many([("x", "/a")], delay=SOON)
@@ -268,7 +268,7 @@ def test_inserts_pass_an_update_that_waits(postgresql_store: Store) -> None:
             pool.submit(update, store).result(timeout=60)
             store.register_many([("b", "/b")])
             updating = pool.submit(update, store)
-            while not run(store, "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"):
+            while not run(store, ADVISORY_WAITS):
                 assert not updating.done()
             pool.submit(insert, store, [Document("passing", "<b/>")]).result(timeout=60)
         updating.result()

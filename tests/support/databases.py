@@ -25,6 +25,11 @@ APPLICATION = [
     # Sardonyx has temporary tables of these names.
     *(f"CREATE TABLE {name} AS SELECT 7 AS number" for name in ("value_match", "document_range", "incoming_condition")),
 ]
+ADVISORY_WAITS = (
+    "SELECT 1 FROM pg_locks JOIN pg_database ON oid = database "
+    "WHERE datname = current_database() AND locktype = 'advisory' AND NOT granted"
+)
+"""A row for each session of this PostgreSQL database that waits for an advisory lock."""
 _OTHER_SCHEMA = [
     "CREATE SCHEMA archive",
     *(f"CREATE TABLE archive.{name} AS SELECT 7 AS number" for name in ("document", "signature", "verification")),

@@ -15,7 +15,7 @@ from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.delivery.claim import Claim
 from tests.service.conftest import client_of, make, soon
 from tests.service.standby.node import end_lock_session, holders
-from tests.support.databases import sql
+from tests.support.databases import ADVISORY_WAITS, sql
 from tests.support.servers.pgbouncer import pooled
 
 pytestmark = pytest.mark.slow
@@ -64,7 +64,7 @@ def documents(database):
 
 
 def waiters(database):
-    return sql(database, "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted")[0][0]
+    return len(sql(database, ADVISORY_WAITS))
 
 
 @pytest.mark.usefixtures("no_heartbeat")
