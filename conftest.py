@@ -11,7 +11,7 @@ from tests.support import loopback
 
 _STARTUP = Path(loopback.__file__).with_name("startup")
 collect_ignore = [str(_STARTUP)]
-pytest_plugins = ["tests.support.scheduling"]
+pytest_plugins = ["tests.support.migrated", "tests.support.scheduling"]
 
 gc.set_threshold(20_000)  # with Python's default, a sixth of the time goes into garbage collection
 

@@ -1,0 +1,48 @@
+"""A pytest plugin that gives new SQLite stores a copy of the migrated schema, instead of migrating each of them.
+
+The migrations run once in each test process. They still run for every store in PostgreSQL, for every upgrade, and in
+the processes that tests start.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterator
+from functools import cache
+
+import pytest
+import sqlalchemy as sa
+
+from sardonyx.store.db import schema
+
+migrate = schema._upgrade
+"""The real migrations."""
+
+
+@cache
+def _statements() -> tuple[list[str], str]:
+    """The SQL that recreates a store that was just migrated, and that store's identity."""
+    with sa.create_engine("sqlite://", poolclass=sa.NullPool).begin() as connection:
+        migrate(connection, None, None)
+        objects = "SELECT sql FROM sqlite_master WHERE name NOT LIKE 'sqlite%' ORDER BY rowid"
+        rows = [line for line in connection.connection.iterdump() if line.startswith("INSERT")]
+        statements = [*connection.exec_driver_sql(objects).scalars(), *rows]
+        return statements, connection.exec_driver_sql("SELECT identity FROM store").scalar_one()
+
+
+def copy_or_migrate(connection: sa.Connection, name: str | None, revision: str | None) -> None:
+    """Replaces `migrate`."""
+    if revision is not None or connection.dialect.name != "sqlite":
+        migrate(connection, name, revision)
+        return
+    statements, identity = _statements()
+    own = uuid.uuid4().hex
+    for statement in statements:
+        connection.exec_driver_sql(statement.replace(identity, own))
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _copied_schemas() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(schema, "_upgrade", copy_or_migrate)
+        yield
