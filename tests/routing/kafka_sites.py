@@ -23,6 +23,7 @@ from sardonyx.routing.kafka import SiteSettings
 from sardonyx.routing.kafka.registrations import register
 from sardonyx.routing.kafka.topics import create_topics
 from sardonyx.routing.kafka.worker import Worker
+from tests.support import forking
 from tests.support.kafka_acls import USUAL, documented_acls
 from tests.support.kafka_admin import Administrator, until
 
@@ -156,7 +157,7 @@ class Sites:
         """A worker as a process of its own; `program` runs instead of the command line."""
         command = ["-m", "sardonyx", "route", "run"] if program is None else ["-c", program]
         with open(self.folder / "errors", "ab") as errors:
-            process = subprocess.Popen(
+            process = (subprocess if "--spark" in options else forking).Popen(
                 [sys.executable, *command, str(self.files[site]), *options],
                 stdout=errors, stderr=errors, env={**FAST_JAVA, **os.environ}, start_new_session=True,
             )  # fmt: skip

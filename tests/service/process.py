@@ -13,18 +13,20 @@ from typing import Any
 
 import yaml
 
+from tests.support import forking
+
 
 class Process:
-    """A running service."""
+    """A running service. Only a `fresh` one imports everything itself, so that its memory can be measured."""
 
-    def __init__(self, folder: Path, *options: str, **settings: Any) -> None:
+    def __init__(self, folder: Path, *options: str, fresh: bool = False, **settings: Any) -> None:
         folder.mkdir(exist_ok=True)
         config = folder / "service.yaml"
         given = {"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"], **settings}
         config.write_text(yaml.safe_dump(given))
         self._errors = open(folder / "errors", "ab")  # noqa: SIM115  closed by `end`
         command = [sys.executable, "-m", "sardonyx", "serve", "--config", str(config), *options]
-        self.process = subprocess.Popen(
+        self.process = (subprocess if fresh else forking).Popen(
             command, stdout=subprocess.PIPE, stderr=self._errors, text=True, env={**os.environ, "PYTHONUNBUFFERED": "1"}
         )
         assert self.process.stdout is not None

@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
+import signal
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 
 import aiohttp
@@ -15,7 +18,7 @@ import sqlalchemy as sa
 
 from sardonyx.store import Store, tables
 from tests.service.conftest import soon
-from tests.service.nursery import Nursery
+from tests.service.process import Process
 from tests.service.receiver import Receiver, receiving
 
 pytestmark = pytest.mark.slow
@@ -45,12 +48,8 @@ def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
 @pytest.mark.parametrize("store_url", ["sqlite", "postgresql"], indirect=True)
 def test_every_answer_is_kept(tmp_path: Path, store_url: str | None, kills: int) -> None:
     """Every document answered with 200 is there with all its notifications, none twice; all are delivered in order."""
-    nursery = Nursery(tmp_path / "service", **({} if store_url is None else {"store": store_url}))
-    try:
-        nursery.start()
-        answered, delivered = asyncio.run(_publish_and_kill(nursery, kills))
-    finally:
-        nursery.close()
+    start = partial(Process, tmp_path / "service", **({} if store_url is None else {"store": store_url}))
+    answered, delivered = asyncio.run(_publish_and_kill(start, kills))
     with Store(store_url or tmp_path / "service" / "data" / "sardonyx.db") as store, store.reading() as connection:
         documents = {
             name: number for number, name in connection.execute(sa.select(*tables.document.c["number", "document_id"]))
@@ -66,11 +65,13 @@ def test_every_answer_is_kept(tmp_path: Path, store_url: str | None, kills: int)
     assert first == wanted
 
 
-async def _publish_and_kill(nursery: Nursery, kills: int) -> tuple[set[str], list[int]]:
+async def _publish_and_kill(start: Callable[[], Process], kills: int) -> tuple[set[str], list[int]]:
     """The documents that were answered, and the notifications that arrived."""
     answered: set[str] = set()
-    async with receiving() as receiver, aiohttp.ClientSession() as client:
-        await _register(nursery, client, receiver)
+    service = await asyncio.to_thread(start)
+    async with AsyncExitStack() as stack, receiving() as receiver, aiohttp.ClientSession() as client:
+        stack.callback(lambda: service.end(signal.SIGKILL))
+        await _register(service, client, receiver)
         numbers = itertools.count()
         is_over = asyncio.Event()
 
@@ -79,9 +80,9 @@ async def _publish_and_kill(nursery: Nursery, kills: int) -> tuple[set[str], lis
                 number = next(numbers)
                 payload = f"<order kind='{number % KINDS}'><item>{number}</item></order>"
                 while str(number) not in answered:
-                    url = f"{nursery.url}/v1/streams/orders/documents/{number}"
+                    url = f"{service.url}/v1/streams/orders/documents/{number}"
                     try:
-                        async with client.put(url, data=payload, headers=nursery.headers) as response:
+                        async with client.put(url, data=payload, headers=service.headers) as response:
                             assert response.status == 200, await response.text()
                             answered.add(str(number))
                     except aiohttp.ClientError:
@@ -93,24 +94,24 @@ async def _publish_and_kill(nursery: Nursery, kills: int) -> tuple[set[str], lis
             before = len(answered)
             await soon(lambda known=before: len(answered) > known + 10, 60)
             await asyncio.sleep(random.uniform(0, 0.1))
-            nursery.kill()
-            await asyncio.to_thread(nursery.start)
+            service.end(signal.SIGKILL)
+            service = await asyncio.to_thread(start)
         is_over.set()
         await asyncio.gather(*publishers)
-        async with client.get(f"{nursery.url}/v1/notifications?limit=1", headers=nursery.headers) as response:
+        async with client.get(f"{service.url}/v1/notifications?limit=1", headers=service.headers) as response:
             assert response.status == 200
         documents = len(answered)
         await soon(lambda: len({each["number"] for each in receiver.taken}) == documents, 60)
         return answered, [each["number"] for each in receiver.taken]
 
 
-async def _register(nursery: Nursery, client: aiohttp.ClientSession, receiver: Receiver) -> None:
-    address = f"{nursery.url}/v1"
-    async with client.put(f"{address}/endpoints/e", json={"url": receiver.url}, headers=nursery.headers) as response:
+async def _register(service: Process, client: aiohttp.ClientSession, receiver: Receiver) -> None:
+    address = f"{service.url}/v1"
+    async with client.put(f"{address}/endpoints/e", json={"url": receiver.url}, headers=service.headers) as response:
         assert response.status == 200, await response.text()
     subscriptions = {f"kind-{kind}": {"query": f"/order[@kind = '{kind}']", "endpoint": "e"} for kind in range(KINDS)}
     subscriptions["items"] = {"query": "//item"}
     subscriptions["made"] = {"query": "for $i in /order/item return $i", "language": "xquery"}
     for name, fields in subscriptions.items():
-        async with client.put(f"{address}/subscriptions/{name}", json=fields, headers=nursery.headers) as response:
+        async with client.put(f"{address}/subscriptions/{name}", json=fields, headers=service.headers) as response:
             assert response.status == 201, await response.text()

@@ -81,7 +81,7 @@ def kill_at_the_cap(process: Process) -> None:
 
 @pytest.fixture(scope="module")
 def capped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Process]:
-    with serving(tmp_path_factory.mktemp("limits"), streams={"cap": {"profile": "cap"}}) as process:
+    with serving(tmp_path_factory.mktemp("limits"), fresh=True, streams={"cap": {"profile": "cap"}}) as process:
         threading.Thread(target=kill_at_the_cap, args=[process], daemon=True).start()
         send(process, "PUT /v1/subscriptions/a", JSON, [b'{"query": "/a"}'])
         yield process

@@ -19,7 +19,7 @@ from tests.service.process import serving
 
 def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
     """The link works once; an open event stream does not hold up the end."""
-    with serving(tmp_path) as process:
+    with serving(tmp_path, fresh=True) as process:
         browser = requests.Session()
         assert browser.get(f"{process.url}/v1/documents").status_code == 401
         assert browser.get(process.sign_in, allow_redirects=False).status_code == 303
@@ -38,6 +38,7 @@ def test_it_signs_in_once_and_stops_with_open_streams(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.private_server
 def test_it_stops_while_the_database_does_not_answer(tmp_path: Path, server: str, database: str) -> None:
     """An endpoint and a feed that do not answer hold it up no longer."""
     folder = Path(server.partition("host=")[2])

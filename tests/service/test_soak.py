@@ -57,7 +57,7 @@ def test_memory_stays_the_same(tmp_path: Path) -> None:
                     used.append(memory_bytes(process))
         return used
 
-    with serving(tmp_path, streams={"s": {"keep_days": 0.01}}) as process:
+    with serving(tmp_path, fresh=True, streams={"s": {"keep_days": 0.01}}) as process:
         used = asyncio.run(run(process))
     third = len(used) // 3
     assert third > 0

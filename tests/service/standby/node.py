@@ -2,7 +2,6 @@
 
 import asyncio
 import signal
-import subprocess
 import sys
 from contextlib import contextmanager
 
@@ -10,6 +9,7 @@ import yaml
 
 from sardonyx.store.db.namespace import Lock, Namespace
 from tests.service.conftest import soon
+from tests.support import forking
 from tests.support.databases import sql
 
 
@@ -22,7 +22,7 @@ class Node:
         config.write_text(yaml.safe_dump(given))
         command = [sys.executable, "-m", "sardonyx", "serve", "--standby", "--config", str(config)]
         with open(self._output, "wb") as output:
-            self.process = subprocess.Popen(command, stdout=output, stderr=output)
+            self.process = forking.Popen(command, stdout=output, stderr=output)
         self.url = ""
 
     @property

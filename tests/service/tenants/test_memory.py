@@ -185,7 +185,7 @@ async def run(process, sockets):
 
 def test_a_tenant_within_the_default_quotas(tmp_path):
     for start in ("first", "again"):
-        with serving(tmp_path, streams={"shop": {}}) as process, ExitStack() as sockets:
+        with serving(tmp_path, fresh=True, streams={"shop": {}}) as process, ExitStack() as sockets:
             threading.Thread(target=kill_at_the_cap, args=[process], daemon=True).start()
             if start == "first":
                 asyncio.run(run(process, sockets))
