@@ -16,7 +16,8 @@ from rich.table import Table
 from benchmarks.measure import Figure, machine, write
 
 BENCHMARKS = {
-    "corpora": "parsing and 100,000 filters on six corpora, beside the parse of pugixml and simdxml",
+    "mixed": "100,000 filters of nine everyday shapes, some of which match, on six corpora beside pugixml",
+    "corpora": "parsing and 100,000 equalities that do not match on six corpora, beside the parse of pugixml and simdxml",
     "events": "10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml",
     "rules": "the 1,785 business rules of EN 16931 as xpath3 filters, beside SaxonC running them as one stylesheet",
     "keywords": "100,000 subscriptions of words, patterns or dates on real feed items, against plain contains",
@@ -49,7 +50,7 @@ BENCHMARKS = {
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("spark_column", "corpora", "events", "publishing", "endpoints")
+_COMPARING = ("mixed", "spark_column", "corpora", "events", "publishing", "endpoints")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))

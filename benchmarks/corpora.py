@@ -12,15 +12,13 @@ from statistics import geometric_mean
 from lxml import etree
 
 from benchmarks.contenders import Local, Process, interleaved_us, sardonyx
-from benchmarks.data import CORPORA, corpus
+from benchmarks.data import CORPORA, corpus, repeated
 from benchmarks.measure import Figure
 
 __all__ = ["leaf_filters", "run"]
 
 _FILTERS = 100_000
 _OURS = f"Sardonyx, {_FILTERS:,} filters"
-_BATCH_BYTES = 2_000_000
-"""Small corpora are repeated up to this size, so that the fixed cost of a batch weighs the same in all."""
 
 
 def leaf_filters(documents: Sequence[bytes], count: int) -> tuple[list[str], dict[str, str]]:
@@ -55,7 +53,7 @@ def run(full: bool, against: str | None = None) -> Iterator[Figure]:
         queries, namespaces = leaf_filters(documents, _FILTERS)
         size = sum(map(len, documents)) / len(documents)
         yield Figure(title, f"mean size of {len(documents)} documents", size / 1000, "kB")
-        documents *= max(1, round(_BATCH_BYTES / size / len(documents)))
+        documents = repeated(documents)
         contenders: dict[str, Local | Process] = {}
         with ExitStack() as stack:
             for name, python in pythons.items():

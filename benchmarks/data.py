@@ -13,6 +13,7 @@ from sardonyx.workloads import QueryShape, load, queries
 
 __all__ = [
     "CORPORA",
+    "REAL_CORPORA",
     "alerts",
     "corpus",
     "distinct_paths",
@@ -20,6 +21,7 @@ __all__ = [
     "nitf_documents",
     "predicate_queries",
     "random_paths",
+    "repeated",
     "table",
     "two_predicate_queries",
 ]
@@ -37,16 +39,25 @@ CORPORA = {
     "news feeds": "docs/feeds-news",
     "JATS": "docs/jats-elife",
 }
+REAL_CORPORA = {name: folder for name, folder in CORPORA.items() if name != "NITF"} | {"NewsML-G2": "docs/newsml-g2"}
+"""The corpora that no generator has made."""
+
+_BATCH_BYTES = 2_000_000
 
 
 def corpus(name: str) -> list[bytes]:
-    """The well-formed documents of one of `CORPORA`."""
-    folder = SHARED / CORPORA[name]
+    """The well-formed documents of one of `CORPORA` or `REAL_CORPORA`."""
+    folder = SHARED / (CORPORA | REAL_CORPORA)[name]
     documents = [file.read_bytes() for file in sorted(folder.rglob("*.xml"))]
     if not documents:
         raise FileNotFoundError(f"there are no *.xml files in {folder}; docs/benchmarks.md describes the corpora")
     malformed = set(Broker().match_batch(documents).errors["document"].to_pylist())
     return [document for number, document in enumerate(documents) if number not in malformed]
+
+
+def repeated(documents: list[bytes]) -> list[bytes]:
+    """A small corpus repeated up to about 2 MB, so that the fixed cost of a batch weighs the same in all."""
+    return documents * max(1, round(_BATCH_BYTES / sum(map(len, documents))))
 
 
 def nitf_documents() -> list[bytes]:
