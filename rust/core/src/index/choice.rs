@@ -9,9 +9,10 @@ use super::parallel::parts;
 use super::rows::SignatureRows;
 use super::segment::NO_ACCESS;
 use super::zones::MIN_ZONED_ROWS;
-use crate::paths::LinearPath;
+use crate::paths::{EdgeKind, LinearPath};
 use crate::pattern::{Atom, AtomTest, Conjunction, Exclusion, Leaf, Pattern, Value as Computed};
-use crate::xpath::ast::{ConstantRef, Query};
+use crate::predicates::joins::Check;
+use crate::xpath::ast::{CompareOp, ConstantRef, Query};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use smallvec::{SmallVec, smallvec};
@@ -23,6 +24,8 @@ const DISTINCT_SAMPLE: usize = 4096;
 /// With fewer rows the constants tell nothing about a column, and computing a value at every node of a path costs more
 /// than it saves.
 const MIN_SAMPLE: usize = 8;
+/// Where more rows share the constant of their access predicate, on average, columns compare them faster than checks.
+const MAX_CHECKED_RUN: usize = 4;
 /// Signatures that a thread takes at a time.
 const PART: usize = 2048;
 
@@ -59,6 +62,8 @@ pub(super) struct Meeting {
     pub(super) places: Vec<LinearPath>,
     /// What must not hold there.
     pub(super) exclusions: Vec<Exclusion>,
+    /// The comparisons that the nodes of guards have to pass.
+    pub(super) checks: Vec<Check>,
 }
 
 impl SegmentBuilder {
@@ -123,6 +128,7 @@ impl SegmentBuilder {
             None => true,
             // What is the same at all nodes is looked up at the first one only.
             Some(Computed::Of(expr)) => !query.facts(*expr).is_closed() && is_useful(atom),
+            Some(Computed::First(_)) => is_useful(atom),
             Some(_) => false,
         };
         match (&atoms[..], &pattern.conjunctions[..]) {
@@ -132,7 +138,9 @@ impl SegmentBuilder {
                 choice.guards = guards(pattern.shared(), &atoms, is_guard);
                 return choice;
             }
-            ([access], [conjunction]) if is_located(conjunction, access, is_guard) => {
+            ([access], [conjunction])
+                if is_located(conjunction, access, is_guard, || self.has_short_runs(access, rows)) =>
+            {
                 let (guards, meeting) = meeting(conjunction, access);
                 (choice.guards, choice.meeting) = (guards, Some(meeting));
             }
@@ -158,9 +166,24 @@ impl SegmentBuilder {
         }
     }
 
-    /// Distinct constants of each equality or substring among some of the rows; 0 for anything else.
+    /// Whether an equality or substring leads to few rows for each constant.
+    fn has_short_runs(&self, access: &Atom, rows: &[u32]) -> bool {
+        let sample = rows.len().min(DISTINCT_SAMPLE);
+        let repeats = if sample < MIN_SAMPLE { 0 } else { sample - self.distinct(access, rows) };
+        // Of the sample's pairs of rows, at least `repeats` have the same constant.
+        let others_of_a_row = 2 * repeats * rows.len() / (sample * sample);
+        let is_probe = access.test.is_posting() && access.test.is_looked_up();
+        is_probe && 2 * repeats <= sample && others_of_a_row < MAX_CHECKED_RUN
+    }
+
+    /// The [distinct constants](Self::distinct) of each atom.
     fn distinct_constants(&self, access: &Access, rows: &[u32]) -> impl Iterator<Item = usize> {
-        let distinct = move |atom: &&Atom| match atom.test {
+        access.atoms.iter().map(move |atom| self.distinct(atom, rows))
+    }
+
+    /// Distinct constants of an equality or substring among some of the rows; 0 for anything else.
+    fn distinct(&self, atom: &Atom, rows: &[u32]) -> usize {
+        match atom.test {
             _ if rows.len() < MIN_SAMPLE => 0,
             AtomTest::StringEqual(slot)
             | AtomTest::NumberEqual(slot)
@@ -171,8 +194,7 @@ impl SegmentBuilder {
                 sample.map(|row| self.value(*row, slot)).collect::<HashSet<Value, FixedState>>().len()
             }
             _ => 0,
-        };
-        access.atoms.iter().map(distinct)
+        }
     }
 }
 
@@ -189,12 +211,29 @@ fn is_box(conjunction: &Conjunction, access: &Atom) -> bool {
     own.is_some_and(|own| ranges().filter(|leaf| leaf.branch == own.branch).count() > 1)
 }
 
-/// Whether access and guards say all that a conjunction says, if their nodes meet and nothing is excluded.
-fn is_located(conjunction: &Conjunction, access: &Atom, is_guard: impl Fn(&Atom) -> bool) -> bool {
+/// The check that compares the nodes of an atom's path, as the operand of this number; `None` if a posting says where the
+/// atom holds, or if no check does.
+fn check(atom: &Atom, operand: usize) -> Option<Check> {
+    match atom.test {
+        _ if atom.value.is_some() => None,
+        AtomTest::Unequal(slot) => Check::new(operand, CompareOp::NotEqual, slot),
+        AtomTest::Range(op, slot) => Check::new(operand, op, slot),
+        _ => None,
+    }
+}
+
+/// Whether access, guards and checks say all that a conjunction says, if their nodes meet and nothing is excluded.
+fn is_located(
+    conjunction: &Conjunction,
+    access: &Atom,
+    is_guard: impl Fn(&Atom) -> bool,
+    allows_checks: impl Fn() -> bool,
+) -> bool {
     let is_known = |leaf: &Leaf| match leaf.atom.test {
         _ if leaf.follows && leaf.atom != *access => true,
         // Of an order comparison only the best value is known.
-        AtomTest::Range(..) => leaf.atom == *access && is_guard(access),
+        AtomTest::Range(..) if leaf.atom == *access => is_guard(access),
+        _ if check(&leaf.atom, conjunction.leaves.len()).is_some() => allows_checks(),
         test => test.is_posting() && is_guard(&leaf.atom),
     };
     (conjunction.is_exact || !conjunction.exclusions.is_empty())
@@ -204,7 +243,9 @@ fn is_located(conjunction: &Conjunction, access: &Atom, is_guard: impl Fn(&Atom)
 
 /// What fails most often comes first: it is asked without looking at a list.
 fn sort(guards: &mut [Atom]) {
-    guards.sort_by_key(|atom| (atom.test == AtomTest::Exists, Reverse(atom.path.named_count())));
+    guards.sort_by_key(|atom| {
+        (atom.test == AtomTest::Exists || !atom.test.is_posting(), Reverse(atom.path.named_count()))
+    });
 }
 
 /// The leaves of a conjunction besides the access, and how they meet.
@@ -218,10 +259,17 @@ fn meeting(conjunction: &Conjunction, access: &Atom) -> (Vec<Atom>, Meeting) {
     sort(&mut guards);
     let anchors = conjunction.branches[1..].iter().map(|branch| branch.path.clone()).collect();
     let mut meeting = Meeting { anchors, exclusions: conjunction.exclusions.clone(), ..Meeting::default() };
-    // Of an order comparison the nodes are not known.
-    let located = !matches!(access.test, AtomTest::Range(..));
-    if let Some(joins) = located.then(|| Joins::new(conjunction, access, &guards)).flatten() {
+    // A document has one document element. Of an order comparison as the access predicate the nodes are not known.
+    let is_unique = |path: &LinearPath| matches!(path.edges[..], [edge] if edge.kind() == EdgeKind::Element);
+    let is_joined = !meeting.anchors.iter().all(is_unique) && !matches!(access.test, AtomTest::Range(..));
+    if let Some(joins) = is_joined.then(|| Joins::new(conjunction, access, &guards)).flatten() {
         (meeting.joins, meeting.places) = (joins.words, joins.places);
+    }
+    for (at, guard) in guards.iter_mut().enumerate() {
+        if let Some(check) = check(guard, at + 1) {
+            meeting.checks.push(check);
+            guard.test = AtomTest::Exists;
+        }
     }
     (guards, meeting)
 }

@@ -20,6 +20,7 @@ use super::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
 use crate::library::UNICODE_VERSION;
 use crate::paths::{Edge, Ending, TrieBuilder, TrieNode};
 use crate::pattern::{Atom, AtomTest, Value as ComputedValue};
+use crate::predicates::joins::Check;
 use crate::predicates::{ProbeKind, RangeList, RowRun, hash_slots, probe_key};
 use crate::xpath::ast::{Cell, NONE, Query};
 use smallvec::SmallVec;
@@ -29,6 +30,7 @@ struct PlannedMeeting {
     anchors: Vec<TrieNode>,
     places: Vec<TrieNode>,
     joins: Vec<u32>,
+    checks: Vec<Check>,
     /// The nodes below which the last guards must not hold, one for each; none for the document node.
     excluding: Vec<Option<TrieNode>>,
 }
@@ -52,6 +54,7 @@ impl Plan {
             anchors: meeting.anchors.iter().map(|path| trie.insert(path)).collect(),
             places: meeting.places.iter().map(|path| trie.insert(path)).collect(),
             joins: meeting.joins,
+            checks: meeting.checks,
             excluding: {
                 let places = meeting.exclusions.iter().map(|exclusion| &exclusion.place);
                 places.map(|path| (!path.edges.is_empty()).then(|| trie.insert(path))).collect()
@@ -335,6 +338,7 @@ impl SegmentBuilder {
                 anchors: keys(&meeting.anchors),
                 places: keys(&meeting.places),
                 joins: meeting.joins.clone(),
+                checks: meeting.checks.clone(),
                 excluding: meeting.excluding.iter().map(|node| node.map(existence_key)).collect(),
             })
         });

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Version of the compiled filters. Raise it with every change to sections, cells, normalisation or the choice of access
 /// predicates: files with a lower one are compiled again when they are loaded.
-pub const LAYOUT: u64 = 4;
+pub const LAYOUT: u64 = 5;
 const HEAD_BYTES: usize = HEADER_BYTES + Section::ALL.len() * 16;
 
 macro_rules! sections {

@@ -2,6 +2,7 @@
 
 use super::image::{ImageWriter, Section};
 use crate::paths::{Ending, TrieNode};
+use crate::predicates::joins::Check;
 use crate::predicates::{
     FIRST_GUARDS, Guard, GuardList, NO_LIST, NO_POSTING, Posting, ProbeKind, RangeList, RowRun, constant_key, flags,
     parts_of_key, probe_key,
@@ -81,6 +82,7 @@ pub(super) struct Meeting {
     pub(super) anchors: Keys,
     pub(super) places: Keys,
     pub(super) joins: Vec<u32>,
+    pub(super) checks: Vec<Check>,
     /// The last guards are exclusions: for each the key of its place, unless that is the document node.
     pub(super) excluding: Vec<Option<u64>>,
 }
@@ -140,7 +142,8 @@ impl Postings {
         self.ranges.sort_by_key(|entry| entry.hanger);
         let numbering = Numbering::new(&self, endings);
         let meetings = std::mem::take(&mut self.meetings);
-        let mut guards = GuardTable { meetings: &meetings, ..GuardTable::default() };
+        let mut guards =
+            GuardTable { meetings: &meetings, latest: vec![None; meetings.len()], ..GuardTable::default() };
         let mut starts: Vec<u32> = Vec::with_capacity(numbering.count() + 1);
         let mut runs: Vec<RowRun> = Vec::with_capacity(self.probes.len());
         let mut groups: Vec<&[Entry]> = vec![&[]; numbering.count()];
@@ -180,11 +183,11 @@ impl Postings {
             node_flags[node as usize] |= flags::RANGE;
             at += group.len() as u32;
         }
-        let mut guarded =
-            |entries: &[Entry]| -> Vec<RowRun> { entries.iter().map(|entry| guards.run(entry, &numbering)).collect() };
+        let [range_runs, always_runs]: [Vec<RowRun>; 2] = [&self.ranges, &self.always]
+            .map(|entries| entries.iter().map(|entry| guards.run(entry, &numbering)).collect());
         writer.add(Section::RangeValues, self.ranges.iter().map(|entry| entry.hanger.constant()).collect::<Vec<f64>>());
-        writer.add(Section::RangeRuns, guarded(&self.ranges));
-        writer.add(Section::AlwaysRuns, guarded(&self.always));
+        writer.add(Section::RangeRuns, range_runs);
+        writer.add(Section::AlwaysRuns, always_runs);
         writer.add(Section::Guards, guards.guards);
         writer.add(Section::Anchors, guards.lists);
         writer.add(Section::NodePostings, numbering.nodes);
@@ -197,12 +200,16 @@ impl Postings {
 }
 
 impl Postings {
-    /// Flags the nodes of which joins need to know where they are.
+    /// Flags the nodes of which joins and checks need to know where they are.
     fn mark_places(&self, meetings: &[Meeting], node_flags: &mut [u8]) {
         for entry in &self.probes {
-            let Some(meeting) = meetings.get(entry.meeting as usize).filter(|meeting| !meeting.joins.is_empty()) else {
+            let Some(meeting) = meetings.get(entry.meeting as usize) else { continue };
+            for check in &meeting.checks {
+                node_flags[node_of(entry.guards[check.operand() - 1]) as usize] |= flags::PLACES;
+            }
+            if meeting.joins.is_empty() {
                 continue;
-            };
+            }
             let guards = &entry.guards[..entry.guards.len() - meeting.excluding.len()];
             for key in std::iter::once(&entry.hanger.key).chain(guards).chain(&meeting.places) {
                 let flag = if is_existence(*key) { flags::PLACES } else { flags::VALUE_PLACES };
@@ -277,19 +284,30 @@ struct GuardTable<'a> {
     guards: Vec<Guard>,
     lists: Vec<Posting>,
     known: HashMap<Vec<Posting>, u32, FixedState>,
+    /// For each meeting, the keys and the number of the guard that was made last. Guards without constants serve many runs.
+    latest: Vec<Option<(&'a Keys, u32)>>,
 }
 
-impl GuardTable<'_> {
+impl<'a> GuardTable<'a> {
     /// The run of an entry, with the number of its guards.
-    fn run(&mut self, entry: &Entry, numbering: &Numbering) -> RowRun {
+    fn run(&mut self, entry: &'a Entry, numbering: &Numbering) -> RowRun {
         let mut run = entry.run;
         let meeting = self.meetings.get(entry.meeting as usize);
         if entry.guards.is_empty() && meeting.is_none() {
             return run;
         }
+        if let Some(latest) = self.latest.get_mut(entry.meeting as usize) {
+            match *latest {
+                Some((keys, guard)) if *keys == entry.guards => {
+                    run.guard = guard;
+                    return run;
+                }
+                _ => *latest = Some((&entry.guards, self.guards.len() as u32)),
+            }
+        }
         let posting = |key: &u64| numbering.posting(*key);
         let nothing = Meeting::default();
-        let Meeting { anchors, places, joins, excluding } = meeting.unwrap_or(&nothing);
+        let Meeting { anchors, places, joins, checks, excluding } = meeting.unwrap_or(&nothing);
         let (guards, excluded) = entry.guards.split_at(entry.guards.len() - excluding.len());
         let mut first = [NO_POSTING; FIRST_GUARDS];
         for (place, key) in first.iter_mut().zip(guards) {
@@ -299,13 +317,15 @@ impl GuardTable<'_> {
         let list = if more.is_empty() && meeting.is_none() {
             NO_LIST
         } else {
+            let places_and_checks = places.len() | checks.len() << GuardList::CHECKS_SHIFT;
             let counts: [usize; GuardList::HEAD] =
-                [more.len(), anchors.len(), places.len(), joins.len(), 2 * excluded.len()];
+                [more.len(), anchors.len(), places_and_checks, joins.len(), 2 * excluded.len()];
             let mut list: Vec<u32> = counts.iter().map(|count| *count as u32).collect();
             list.extend(more.iter().chain(anchors).chain(places).map(posting));
             list.extend(joins);
             let pairs = excluded.iter().zip(excluding);
             list.extend(pairs.flat_map(|(key, place)| [posting(key), place.as_ref().map_or(NO_POSTING, posting)]));
+            list.extend_from_slice(bytemuck::cast_slice(checks));
             // Few different branches serve many rows.
             let lists = &mut self.lists;
             *self.known.entry(list).or_insert_with_key(|list| {

@@ -109,27 +109,45 @@ pub(super) fn ascii_length(bytes: &[u8]) -> usize {
 }
 
 /// Maps each run of ASCII characters in place, and lets `push` append what each other character becomes.
-fn map_runs(mut text: &str, map_ascii: impl Fn(&mut str), push: impl Fn(&mut String, char)) -> String {
+fn map_runs(text: &str, map_ascii: impl Fn(&mut str), push: impl Fn(&mut String, char)) -> String {
     let mut mapped = String::with_capacity(text.len());
+    push_runs(&mut mapped, text, map_ascii, push);
+    mapped
+}
+
+/// Appends what [`map_runs`] returns.
+fn push_runs(mapped: &mut String, mut text: &str, map_ascii: impl Fn(&mut str), push: impl Fn(&mut String, char)) {
     while !text.is_empty() {
         let (ascii, rest) = text.split_at(ascii_length(text.as_bytes()));
         let start = mapped.len();
         mapped.push_str(ascii);
         map_ascii(&mut mapped[start..]);
         let (others, rest) = rest.split_at(rest.bytes().take_while(|byte| !byte.is_ascii()).count());
-        others.chars().for_each(|letter| push(&mut mapped, letter));
+        others.chars().for_each(|letter| push(mapped, letter));
         text = rest;
     }
-    mapped
 }
 
 /// `lower-case`
 pub fn lower_case(text: &str) -> String {
-    // Only the lower case of sigma depends on its neighbours.
-    if memchr::memchr("Σ".as_bytes()[0], text.as_bytes()).is_some() {
-        return text.to_lowercase();
+    let mut lower = String::with_capacity(text.len());
+    push_lower_case(&mut lower, text);
+    lower
+}
+
+/// Appends the lower case of a text.
+#[inline]
+pub fn push_lower_case(lower: &mut String, text: &str) {
+    if text.is_ascii() {
+        let start = lower.len();
+        lower.push_str(text);
+        lower[start..].make_ascii_lowercase();
+    } else if text.contains('Σ') {
+        // Only the lower case of sigma depends on its neighbours.
+        lower.push_str(&text.to_lowercase());
+    } else {
+        push_runs(lower, text, str::make_ascii_lowercase, |lower, letter| lower.extend(letter.to_lowercase()));
     }
-    map_runs(text, str::make_ascii_lowercase, |lower, letter| lower.extend(letter.to_lowercase()))
 }
 
 /// `upper-case`

@@ -1,6 +1,7 @@
 //! From postings to satisfied rows: guards, joins, columns, verification.
 
 use super::bits::BitSet;
+use super::checks::Comparison;
 use super::columns::{FlatPlan, FlatView, Scratch};
 use super::hit_nodes::{DocumentHits, WantedLists};
 use super::joins::{Joiner, Operands, Pair, meet};
@@ -17,6 +18,7 @@ use crate::xpath::ast::ConstantRef;
 use crate::xpath::symbols::DocumentSymbols;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use smallvec::SmallVec;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -51,6 +53,9 @@ const MIN_COMPUTED_ROWS: usize = 256;
 
 /// So many rows of one signature in a row are worth an evaluation for all of them.
 const MIN_GROUP_ROWS: usize = 16;
+
+/// Longer runs go to columns instead of being checked row by row.
+const MAX_CHECKED_ROWS: usize = 16;
 
 /// Runs that are judged together; at most 256.
 const DECIDE_BATCH: usize = 64;
@@ -92,7 +97,7 @@ enum Passage {
     Closed,
     /// Rows may be satisfied.
     Open,
-    /// Rows may be satisfied, and joins decide which; so many of the first branches are one node each.
+    /// Rows may be satisfied, and joins and checks decide which; so many of the first branches are one node each.
     Joined { unique: usize },
     /// All rows are satisfied.
     Decided,
@@ -116,6 +121,11 @@ impl Passage {
             return if is_closed { Passage::Closed } else { Passage::Open };
         }
         let unique = list.anchors.iter().take_while(|anchor| !walker.repeated.contains(**anchor)).count();
+        if !list.checks.is_empty() {
+            let can_join = unique == list.anchors.len() || !list.joins.is_empty();
+            let is_checked = can_join && run.rows().len() <= MAX_CHECKED_ROWS;
+            return if is_checked { Passage::Joined { unique } } else { Passage::Open };
+        }
         if run.is_conjunctive() && unique == list.anchors.len() {
             return Passage::Decided;
         }
@@ -389,18 +399,45 @@ impl<'a> Decider<'a> {
             if !self.matters(run.rows()) {
                 continue;
             }
-            let Kept { wanted_lists, joiner, .. } = &mut *self.kept;
-            let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, wanted_lists };
-            let is_paid = self.budget.allowance() > 0;
-            let passage = match is_paid.then(|| joiner.decide(hits, &operands)).flatten() {
-                Some(true) => Passage::Decided,
-                Some(false) => Passage::Closed,
-                None => Passage::Open,
-            };
-            if is_paid {
-                self.budget.charge(joiner.looked_at as u64);
+            if operands.list.checks.is_empty() {
+                let passage = self.join(&operands, &[]);
+                self.decide_run(run, passage);
+            } else {
+                self.check(run, &operands);
             }
-            self.decide_run(run, passage);
+        }
+    }
+
+    /// Decides the rows of a run by their checks and joins. Such rows stand in one posting only.
+    fn check(&mut self, run: &RowRun, operands: &Operands<'_>) {
+        let (view, signature) = (self.view, self.view.signature(run.signature));
+        let mut comparisons = SmallVec::<[Comparison<'_>; 4]>::new();
+        for row in run.rows() {
+            comparisons.clear();
+            for check in operands.list.checks {
+                let constant = view.constant(&signature, row, check.slot());
+                comparisons.push(Comparison { operand: check.operand(), op: check.op(), constant });
+            }
+            match self.join(operands, &comparisons) {
+                Passage::Closed => self.out.rows.guarded += 1,
+                passage => self.decide(run, passage, row..row + 1),
+            }
+        }
+    }
+
+    /// What joins and comparisons say, as far as the budget goes.
+    fn join(&mut self, operands: &Operands<'_>, comparisons: &[Comparison<'_>]) -> Passage {
+        if self.budget.allowance() == 0 {
+            return Passage::Open;
+        }
+        let Kept { wanted_lists, joiner, .. } = &mut *self.kept;
+        let hits = DocumentHits { document: self.document, hit_nodes: &self.walker.hit_nodes, wanted_lists };
+        let decided = joiner.decide(hits, operands, comparisons);
+        self.budget.charge(joiner.looked_at as u64);
+        match decided {
+            Some(true) => Passage::Decided,
+            Some(false) => Passage::Closed,
+            None => Passage::Open,
         }
     }
 

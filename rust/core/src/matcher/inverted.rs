@@ -13,7 +13,7 @@ use crate::budget::Budget;
 use crate::document::Document;
 use crate::index::{Segment, Snapshot};
 use crate::population::Segment as _;
-use crate::predicates::Patterns;
+use crate::predicates::PatternSets;
 use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -39,7 +39,7 @@ impl Default for Settings {
 #[derive(Debug)]
 struct Shared {
     segment: Weak<Segment>,
-    patterns: Arc<OnceLock<Patterns>>,
+    patterns: Arc<OnceLock<PatternSets>>,
     targets: Arc<OnceLock<Arc<SegmentTargets>>>,
     #[allow(clippy::vec_box)] // each match takes them and gives them back, and small documents feel what that copies
     idle: Vec<Box<SegmentCaches>>,
@@ -48,7 +48,7 @@ struct Shared {
 /// What one worker keeps for one segment between documents.
 #[derive(Debug)]
 pub(super) struct SegmentCaches {
-    patterns: Arc<OnceLock<Patterns>>,
+    patterns: Arc<OnceLock<PatternSets>>,
     walker: Walker,
     symbols: DocumentSymbols,
     symbol_cache: SymbolCache,
@@ -57,7 +57,7 @@ pub(super) struct SegmentCaches {
 }
 
 impl SegmentCaches {
-    fn new(patterns: Arc<OnceLock<Patterns>>, settings: &Settings) -> Box<SegmentCaches> {
+    fn new(patterns: Arc<OnceLock<PatternSets>>, settings: &Settings) -> Box<SegmentCaches> {
         Box::new(SegmentCaches {
             patterns,
             walker: Walker::new(settings.path_cache_bytes),
@@ -70,9 +70,9 @@ impl SegmentCaches {
 
     /// Decides the rows of a segment by a document.
     fn decide(&mut self, segment: &Segment, document: &Document, budget: &mut Budget) -> Decisions {
-        let index = Index::new(segment);
+        let index = Index::new(segment, &self.patterns);
         self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
-        self.walker.walk(&index, &self.patterns, document, &self.symbols, budget);
+        self.walker.walk(&index, document, &self.symbols, budget);
         let satisfied = std::mem::take(&mut self.walker.found.satisfied);
         if self.walker.is_overrun {
             return Decisions { undecided: (0..index.view.row_count()).collect(), ..Decisions::default() };
@@ -92,9 +92,9 @@ impl SegmentCaches {
         budget: &mut Budget,
         mut tally: Tally<'_>,
     ) -> Vec<u32> {
-        let index = Index { targets: Some(targets), ..Index::new(segment) };
+        let index = Index { targets: Some(targets), ..Index::new(segment, &self.patterns) };
         self.symbols.fill_cached(document, segment.symbols(), &mut self.symbol_cache);
-        self.walker.walk(&index, &self.patterns, document, &self.symbols, budget);
+        self.walker.walk(&index, document, &self.symbols, budget);
         if self.walker.is_overrun {
             return (0..index.view.row_count()).collect();
         }
@@ -293,9 +293,10 @@ impl Inverted {
         let mut walker = Walker::new(self.settings.path_cache_bytes);
         let mut symbols = DocumentSymbols::default();
         symbols.fill(document, segment.symbols());
-        let index = Index::new(segment);
+        let patterns = OnceLock::new();
+        let index = Index::new(segment, &patterns);
         let mut budget = Budget::new(self.settings.cost_limit, 1);
-        walker.walk(&index, &OnceLock::new(), document, &symbols, &mut budget);
+        walker.walk(&index, document, &symbols, &mut budget);
         walker.is_overrun || decide::leads_to(&index, &walker, row)
     }
 }

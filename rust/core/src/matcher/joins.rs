@@ -5,6 +5,7 @@
 //! numbers: that is worth a way of its own. (Keeping the branches of a guard for the whole document was no quicker: two joins
 //! in three have one of their own.)
 
+use super::checks::{Comparison, Extremes, cost_of};
 use super::hit_nodes::DocumentHits;
 use crate::document::{Document, NodeId};
 use crate::predicates::joins::{Input, Operand, Purpose, joins, undecided};
@@ -29,13 +30,14 @@ impl<'a> Operands<'a> {
         undecided(self.list.joins, self.list.anchors.len(), self.unique)
     }
 
-    /// The postings whose places the joins need.
+    /// The postings whose places the joins and the checks need.
     pub(super) fn wanted(&self) -> impl Iterator<Item = Posting> {
         let inputs = self.joins().flat_map(|(_, inputs)| inputs);
-        inputs.filter_map(|input| match input.operand() {
-            Operand::Posting(number) => Some(self.posting(number)),
+        let joined = inputs.filter_map(|input| match input.operand() {
+            Operand::Posting(number) => Some(number),
             Operand::Join(_) => None,
-        })
+        });
+        joined.chain(self.list.checks.iter().map(|check| check.operand())).map(|number| self.posting(number))
     }
 
     /// Access, first guards, further guards, places.
@@ -58,6 +60,7 @@ pub(super) struct Joiner {
     nodes: Vec<NodeId>,
     ends: Vec<usize>,
     fresh: Vec<NodeId>,
+    extremes: Extremes,
     /// Nodes that the last decision looked at.
     pub(super) looked_at: usize,
 }
@@ -67,6 +70,7 @@ impl Joiner {
     pub(super) fn clear(&mut self) {
         self.marks.clear();
         self.last_mark = 0;
+        self.extremes.clear();
     }
 
     /// Bytes in use.
@@ -74,20 +78,37 @@ impl Joiner {
         self.marks.capacity() * 4
     }
 
-    /// Whether all joins that are left have nodes; `None` if there are too many nodes to look at. All postings were hit.
-    pub(super) fn decide(&mut self, hits: DocumentHits<'_>, operands: &Operands<'_>) -> Option<bool> {
+    /// Whether a row's comparisons hold, and all joins that are left have nodes; `None` if there are too many nodes to look
+    /// at. All postings were hit.
+    pub(super) fn decide(
+        &mut self,
+        hits: DocumentHits<'_>,
+        operands: &Operands<'_>,
+        comparisons: &[Comparison<'_>],
+    ) -> Option<bool> {
         let mut budget = BUDGET;
-        let decided = self.decide_within(hits, operands, &mut budget);
+        let decided = self.decide_within(hits, operands, comparisons, &mut budget);
         self.looked_at = BUDGET - budget;
         decided
     }
 
-    fn decide_within(&mut self, hits: DocumentHits<'_>, operands: &Operands<'_>, budget: &mut usize) -> Option<bool> {
+    fn decide_within(
+        &mut self,
+        hits: DocumentHits<'_>,
+        operands: &Operands<'_>,
+        comparisons: &[Comparison<'_>],
+        budget: &mut usize,
+    ) -> Option<bool> {
+        for comparison in comparisons {
+            if !self.extremes.any_passes(hits, operands.posting(comparison.operand), comparison, budget)? {
+                return Some(false);
+            }
+        }
         self.nodes.clear();
         self.ends.clear();
         for (enough, inputs) in operands.joins() {
             self.fresh.clear();
-            if !self.join(hits, operands, inputs, enough, budget)? {
+            if !self.join(hits, operands, comparisons, inputs, enough, budget)? {
                 return Some(false);
             }
             self.nodes.append(&mut self.fresh);
@@ -101,6 +122,7 @@ impl Joiner {
         &mut self,
         hits: DocumentHits<'_>,
         operands: &Operands<'_>,
+        comparisons: &[Comparison<'_>],
         inputs: &[Input],
         enough: bool,
         budget: &mut usize,
@@ -138,6 +160,7 @@ impl Joiner {
             let mut round = Round {
                 document: hits.document,
                 marks,
+                comparison: comparisons.iter().find(|one| input.operand() == Operand::Posting(one.operand)),
                 first: done == 0,
                 before: *last_mark,
                 found: last.then_some(&mut *fresh),
@@ -174,6 +197,8 @@ fn branches(document: &Document, node: NodeId, levels: u32, has_gap: bool) -> im
 struct Round<'a> {
     document: &'a Document,
     marks: &'a mut [u32],
+    /// What the input's nodes have to pass.
+    comparison: Option<&'a Comparison<'a>>,
     /// Whether no input was before.
     first: bool,
     /// The mark of those that the input before led to; the next one is ours.
@@ -192,26 +217,35 @@ impl Round<'_> {
     #[inline]
     fn climb(&mut self, input: Input, node: NodeId) -> bool {
         for branch in branches(self.document, node, input.levels(), input.has_gap()) {
-            let Some(left) = self.budget.checked_sub(1) else {
-                self.exhausted = true;
-                return true;
-            };
-            *self.budget = left;
-            if self.meet(branch) {
+            if !self.pay(1) || self.meet(branch, node) {
                 return true;
             }
         }
         false
     }
 
+    /// Takes from the budget; whether it had enough.
     #[inline]
-    fn meet(&mut self, branch: NodeId) -> bool {
-        let mark = &mut self.marks[branch as usize];
-        let own = self.before + 1;
-        if *mark == own || !(self.first || *mark == self.before) {
+    fn pay(&mut self, cost: usize) -> bool {
+        self.exhausted = *self.budget < cost;
+        *self.budget = self.budget.saturating_sub(cost);
+        !self.exhausted
+    }
+
+    /// A node leads to a branch; whether to stop.
+    #[inline]
+    fn meet(&mut self, branch: NodeId, node: NodeId) -> bool {
+        let (mark, own) = (self.marks[branch as usize], self.before + 1);
+        if mark == own || !(self.first || mark == self.before) {
             return false;
         }
-        *mark = own;
+        if let Some(comparison) = self.comparison {
+            let value = self.document.string_value(node);
+            if !self.pay(cost_of(value)) || !comparison.holds(value) {
+                return self.exhausted;
+            }
+        }
+        self.marks[branch as usize] = own;
         self.targets = true;
         if let Some(found) = &mut self.found {
             found.push(branch);

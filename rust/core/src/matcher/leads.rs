@@ -83,7 +83,7 @@ impl Test {
         let anchor = match list.anchors {
             // Rows that stand in several postings are judged once each.
             _ if run.is_shared() || !list.guards.is_empty() || !list.exclusions.is_empty() => always(postings),
-            _ if run.rows().len() > 1 || subscriptions.len() > 1 => always(postings),
+            _ if run.rows().len() > 1 || subscriptions.len() > 1 || !list.checks.is_empty() => always(postings),
             [] if run.is_conjunctive() || run.is_decided() && list.joins.is_empty() => never(postings),
             [anchor] if run.is_conjunctive() => {
                 pair = Pair::new(guard, &list);

@@ -6,6 +6,8 @@
 mod answers;
 mod batch;
 mod bits;
+mod checks;
+mod child_texts;
 mod columns;
 mod computed;
 mod decide;

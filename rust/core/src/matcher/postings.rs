@@ -1,16 +1,16 @@
 //! From a document to the postings it hits, and what they lead to: one walk over its tree with the shared automata.
 
 use super::bits::BitSet;
-use super::computed::{Computing, Source as ComputedSource};
+use super::computed::{Computing, Plan, Source as ComputedSource};
 use super::hit_nodes::{HitNodes, ListId, Source};
 use super::leads::{Candidate, Found, LeadRanges, Leads, Test, all_postings, always};
-use super::probes::{PROBE_BATCH, Values};
+use super::probes::{PROBE_BATCH, Searches, Values};
 use super::routing::SegmentTargets;
 use crate::budget::Budget;
 use crate::document::{Document, NodeId, NodeKind};
 use crate::index::{Computed, Segment, View};
 use crate::paths::{Class, DEAD, PathCache, StateId, Trie, TrieNode};
-use crate::predicates::{NO_POSTING, Patterns, Posting, PredicateIndex, RangeList, Strings, flags};
+use crate::predicates::{NO_POSTING, PatternSets, Posting, PredicateIndex, RangeList, Strings, flags};
 use crate::xpath::evaluate::Evaluator;
 use crate::xpath::symbols::DocumentSymbols;
 use std::hint::select_unpredictable;
@@ -31,13 +31,15 @@ pub(super) struct Accepts {
     exists: LeadRanges,
     /// Trie nodes with probes.
     pub(super) probed: Box<[TrieNode]>,
+    /// The string constants that values are searched for.
+    pub(super) searches: Searches,
     /// Range lists, and the least and the greatest number seen in the document of the stamp.
     ranges: Box<[u32]>,
     pub(super) numbers: Option<(f64, f64)>,
     /// The last node of those that were searched for string constants in the document of the stamp.
     pub(super) scanned: NodeId,
-    /// Numbers of the values that are computed at the nodes of this state.
-    pub(super) computed: Box<[u32]>,
+    /// How values are computed at the nodes of this state, once a node has needed it.
+    pub(super) computed: Option<Box<Plan>>,
     /// Union of the nodes' flags.
     pub(super) flags: u8,
 }
@@ -49,15 +51,17 @@ pub(super) struct Index<'a> {
     pub(super) view: View<'a>,
     pub(super) strings: Strings<'a>,
     pub(super) computed: Computed<'a>,
+    /// Collected when a state first needs any.
+    pub(super) patterns: &'a OnceLock<PatternSets>,
     /// Where one subscription of each target is enough: the targets.
     pub(super) targets: Option<&'a SegmentTargets>,
 }
 
 impl<'a> Index<'a> {
-    pub(super) fn new(segment: &'a Segment) -> Index<'a> {
+    pub(super) fn new(segment: &'a Segment, patterns: &'a OnceLock<PatternSets>) -> Index<'a> {
         let (trie, predicates, view, strings) =
             (segment.trie(), segment.predicates(), segment.view(), segment.strings());
-        Index { trie, predicates, view, strings, computed: segment.computed(), targets: None }
+        Index { trie, predicates, view, strings, computed: segment.computed(), patterns, targets: None }
     }
 }
 
@@ -65,8 +69,8 @@ impl<'a> Index<'a> {
 #[derive(Debug)]
 pub(super) struct Walker {
     pub(super) paths: PathCache<Accepts>,
-    element_classes: Vec<Class>,
-    attribute_classes: Vec<Class>,
+    pub(super) element_classes: Vec<Class>,
+    pub(super) attribute_classes: Vec<Class>,
     open: Vec<StateId>,
     /// Nodes whose values are still to be looked up.
     pub(super) probes: Vec<(StateId, NodeId)>,
@@ -136,13 +140,10 @@ impl Walker {
     pub(super) fn walk(
         &mut self,
         index: &Index<'_>,
-        patterns: &OnceLock<Patterns>,
         document: &Document,
         symbols: &DocumentSymbols,
         budget: &mut Budget,
     ) {
-        let Index { predicates, strings, .. } = index;
-        let patterns = || (patterns.get_or_init(|| Patterns::new(predicates, *strings)), *strings);
         self.begin(index.predicates.posting_count());
         self.paths.classify(symbols, &mut self.element_classes, &mut self.attribute_classes);
         // Text nodes have the empty name, and no attribute has.
@@ -152,7 +153,7 @@ impl Walker {
         self.open.push(start);
         let mut source = ComputedSource { evaluator: Evaluator::new(document, symbols, 0), budget };
         if self.paths.attached(start).flags & flags::COMPUTED != 0 {
-            self.compute(index, start, 0, &mut source, &patterns);
+            self.compute(index, start, 0, &mut source);
         }
         let nodes = document.nodes();
         let mut at = 1;
@@ -179,10 +180,10 @@ impl Walker {
                 self.probes.push((state, at as NodeId));
             }
             if asked & flags::COMPUTED != 0 {
-                self.compute(index, state, at as NodeId, &mut source, &patterns);
+                self.compute(index, state, at as NodeId, &mut source);
             }
             if self.probes.len() == PROBE_BATCH || self.paths.is_full() {
-                self.probe(index, document, &patterns);
+                self.probe(index, document);
                 if self.paths.is_full() {
                     if self.was_full {
                         // Ever new states: what the rows are is found out one by one, as far as the budget goes.
@@ -196,9 +197,9 @@ impl Walker {
             }
             at += 1;
         }
-        self.probe(index, document, &patterns);
+        self.probe(index, document);
         self.compare_numbers(index);
-        self.computing.finish(predicates, &mut self.hit);
+        self.computing.finish(&index.predicates, &mut self.hit);
     }
 
     fn begin(&mut self, posting_count: usize) {
@@ -361,13 +362,10 @@ impl Accepts {
         let mut exists: Vec<Posting> = postings.filter(|posting| *posting != NO_POSTING).collect();
         // Neighbouring postings have neighbouring rows.
         exists.sort_unstable();
-        let mut computed = Vec::new();
-        if !index.computed.is_empty() {
-            computed.extend(nodes.iter().flat_map(|node| index.trie.computed(*node)));
-            computed.sort_unstable();
-            computed.dedup();
-        }
-        let asked = if computed.is_empty() { 0 } else { flags::COMPUTED };
+        let computes =
+            !index.computed.is_empty() && nodes.iter().any(|node| index.trie.computed(*node).next().is_some());
+        let asked = if computes { flags::COMPUTED } else { 0 };
+        let searched: Vec<TrieNode> = nodes.iter().copied().filter(|node| of(node) & flags::PATTERN != 0).collect();
         Accepts {
             stamp: 0,
             again: 0,
@@ -383,7 +381,8 @@ impl Accepts {
                 .collect(),
             numbers: None,
             scanned: 0,
-            computed: computed.into(),
+            computed: None,
+            searches: Searches::new(index, &searched),
             flags: nodes.iter().fold(asked, |all, node| all | of(node)),
         }
     }

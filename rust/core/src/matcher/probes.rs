@@ -7,11 +7,13 @@ use super::hit_nodes::{ListId, Source};
 use super::leads::LeadRanges;
 use super::postings::{Index, Walker};
 use crate::document::{Document, NodeId};
-use crate::paths::StateId;
-use crate::predicates::{FoundString, Patterns, Posting, ProbeKind, Strings, constant_key, flags};
+use crate::paths::{StateId, TrieNode};
+use crate::predicates::{FoundString, PatternSets, Patterns, Posting, ProbeKind, constant_key, flags};
 use crate::xpath::evaluate::number::to_number;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
+use std::sync::Arc;
 
 /// Values that are looked up together.
 pub(super) const PROBE_BATCH: usize = 64;
@@ -19,10 +21,22 @@ pub(super) const PROBE_BATCH: usize = 64;
 /// Constants passed that wait together; many values contain hundreds of thousands.
 const PASSED_AT_ONCE: usize = 4096;
 
-/// Gives the string constants that values may contain, and all string constants.
-pub(super) trait SharedPatterns<'s>: Fn() -> (&'s Patterns, Strings<'s>) {}
+/// The patterns that the values of one state are searched for, each with its kind of probe.
+#[derive(Debug, Default)]
+pub(super) struct Searches(SmallVec<[(ProbeKind, Arc<Patterns>); 1]>);
 
-impl<'s, F: Fn() -> (&'s Patterns, Strings<'s>)> SharedPatterns<'s> for F {}
+impl Searches {
+    /// The searches of trie nodes that have patterns.
+    pub(super) fn new(index: &Index<'_>, nodes: &[TrieNode]) -> Searches {
+        if nodes.is_empty() {
+            return Searches::default();
+        }
+        let sets = index.patterns.get_or_init(|| PatternSets::new(&index.predicates));
+        let substrings = sets.substrings(nodes, index.strings).into_iter().map(|set| (ProbeKind::Contains, set));
+        let prefixes = sets.prefixes(nodes, index.strings).into_iter().map(|set| (ProbeKind::StartsWith, set));
+        Searches(substrings.chain(prefixes).collect())
+    }
+}
 
 /// A value in a state, to be looked up.
 pub(super) struct Probe<'v> {
@@ -76,7 +90,7 @@ impl Values {
 
 impl Walker {
     /// Looks up the values of the nodes that wait for it.
-    pub(super) fn probe<'s>(&mut self, index: &Index<'_>, document: &Document, patterns: &impl SharedPatterns<'s>) {
+    pub(super) fn probe(&mut self, index: &Index<'_>, document: &Document) {
         let probes = std::mem::take(&mut self.probes);
         for (state, node) in &probes {
             let kinds = self.paths.attached(*state).flags;
@@ -86,7 +100,7 @@ impl Walker {
             }
             if kinds & flags::PROBES & !flags::STRING_EQUAL != 0 {
                 let last = Some(document.node(*node).last);
-                self.constants(index, &Probe { state: *state, node: *node, last, value, number: None }, patterns);
+                self.constants(index, &Probe { state: *state, node: *node, last, value, number: None });
             }
             if self.values.passed.len() >= PASSED_AT_ONCE {
                 self.hit_passed(index);
@@ -135,17 +149,22 @@ impl Walker {
     }
 
     /// Notes down what a computed value passes in a state.
-    pub(super) fn look_up<'s>(&mut self, index: &Index<'_>, probe: &Probe<'_>, patterns: &impl SharedPatterns<'s>) {
+    pub(super) fn look_up(&mut self, index: &Index<'_>, probe: &Probe<'_>) {
         if self.paths.attached(probe.state).flags & flags::STRING_EQUAL != 0
             && let Some(string) = index.view.find_string(probe.value)
         {
             self.pass_string(probe.state, probe.node, string);
         }
-        self.constants(index, probe, patterns);
+        if self.paths.attached(probe.state).flags & flags::PROBES & !flags::STRING_EQUAL != 0 {
+            self.constants(index, probe);
+        }
+        if self.values.passed.len() >= PASSED_AT_ONCE {
+            self.hit_passed(index);
+        }
     }
 
     /// Notes down what else a value passes in a state.
-    fn constants<'s>(&mut self, index: &Index<'_>, probe: &Probe<'_>, patterns: &impl SharedPatterns<'s>) {
+    fn constants(&mut self, index: &Index<'_>, probe: &Probe<'_>) {
         let Probe { state, node, last, value, number } = *probe;
         let kinds = self.paths.attached(state).flags;
         let passed = &mut self.values.passed;
@@ -158,20 +177,17 @@ impl Walker {
             pass(ProbeKind::NumberEqual, constant);
         }
         if kinds & flags::PATTERN != 0 {
-            let (patterns, strings) = patterns();
-            let scanned = &mut self.paths.attached(state).scanned;
-            let mut value = value.as_bytes();
-            if last.is_some() && node <= *scanned && kinds & flags::VALUE_PLACES == 0 {
-                // What it contains was found in that of a node around it. Only what it starts with may be new.
-                value = &value[..value.len().min(index.view.longest_string())];
-            }
-            *scanned = last.unwrap_or(0).max(*scanned);
-            patterns.scan(value, strings, |constant, at_start| {
-                pass(ProbeKind::Contains, constant);
-                if at_start {
-                    pass(ProbeKind::StartsWith, constant);
+            let accepts = self.paths.attached(state);
+            // What it contains may have been found in the value of a node around it. What it starts with is new.
+            let is_scanned = last.is_some() && node <= accepts.scanned && kinds & flags::VALUE_PLACES == 0;
+            accepts.scanned = last.unwrap_or(0).max(accepts.scanned);
+            for (kind, patterns) in &accepts.searches.0 {
+                if *kind == ProbeKind::StartsWith {
+                    patterns.prefixes(value.as_bytes(), index.strings, |constant| pass(*kind, constant));
+                } else if !is_scanned {
+                    patterns.scan(value.as_bytes(), index.strings, |constant, _| pass(*kind, constant));
                 }
-            });
+            }
         }
         if kinds & flags::RANGE != 0 && !number.is_nan() {
             let seen = &mut self.paths.attached(state).numbers;

@@ -344,11 +344,30 @@ impl Deriver<'_, '_> {
                 match is_tested {
                     false => self.computed(found, subject, test, at),
                     true if is_own => found,
+                    true if self.is_child_path(subject) => self.first(found, subject, test, at),
                     true => found.inexact(),
                 }
             }
             _ => Parts::empty(false),
         }
+    }
+
+    /// Adds the value of a path's first node, which decides a string function. What was known before follows from it.
+    fn first(&self, mut found: Parts, path: ExprId, test: AtomTest, at: Option<&Place>) -> Parts {
+        let Some(place) = at else { return found.inexact() };
+        for part in &mut found.0 {
+            part.leaves.iter_mut().for_each(|leaf| leaf.follows = true);
+        }
+        found.add(&place.leaf(Some(Value::First(path)), test));
+        found
+    }
+
+    /// Whether an expression has nothing but child and attribute steps without predicates.
+    fn is_child_path(&self, expr: ExprId) -> bool {
+        let Expr::Path(PathStart::Context, first) = self.query.expr(expr) else { return false };
+        self.query
+            .steps(first)
+            .all(|step| step.predicates == NONE && matches!(step.axis, Axis::Child | Axis::Attribute))
     }
 
     fn is_node_set(&self, expr: ExprId) -> bool {
@@ -439,7 +458,8 @@ mod tests {
 
     #[test]
     fn what_leaves_cannot_say_makes_them_inexact() {
-        for text in ["/a[1]", "/a[not(b)]", "/a/..", "/a[b = c]", "(/a)[2]", "/a[contains(b, 'x')]", "/a//node()[b]/c"]
+        for text in
+            ["/a[1]", "/a[not(b)]", "/a/..", "/a[b = c]", "(/a)[2]", "/a[contains(.//b, 'x')]", "/a//node()[b]/c"]
         {
             let found = pattern(text);
             assert!(!found[0].0 && !found[0].1.is_empty(), "{text}: {found:?}");

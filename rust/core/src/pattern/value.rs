@@ -14,6 +14,8 @@ use smallvec::SmallVec;
 pub enum Value {
     /// The value of an expression of the query.
     Of(ExprId),
+    /// The string-value of the first node of a path in the query; empty if the path has no node.
+    First(ExprId),
     /// The values of the nodes to which steps lead, from each of these up to before the other, without their predicates.
     Along(SmallVec<[(StepId, StepId); 2]>),
     /// Its place among the children of its parent that pass the test of this step.
@@ -29,6 +31,10 @@ impl Value {
             Value::Of(expr) => {
                 Query { cells: query.cells, root: *expr }.extract(&mut cells);
                 return cells;
+            }
+            Value::First(path) => {
+                let path = Query { cells: query.cells, root: *path }.extract(&mut builder.cells);
+                builder.call(Function::String, &[path]);
             }
             Value::Along(parts) => {
                 let mut steps: Vec<Step> = Vec::new();

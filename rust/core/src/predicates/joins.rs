@@ -4,6 +4,7 @@
 //! nodes that all inputs lead to are the join's. Joins come behind those that they take nodes of: those of the last
 //! branch first.
 
+use crate::xpath::ast::CompareOp;
 use bytemuck::{Pod, Zeroable};
 
 /// Where an input has its nodes from.
@@ -58,6 +59,42 @@ impl Input {
     /// As stored.
     pub fn word(self) -> u32 {
         self.0
+    }
+}
+
+/// A comparison with a constant of the row, `!=` or of order, that a node of a guard has to pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Pod, Zeroable)]
+#[repr(transparent)]
+pub struct Check(u32);
+
+impl Check {
+    const OPERATORS: [CompareOp; 5] =
+        [CompareOp::NotEqual, CompareOp::Less, CompareOp::LessEqual, CompareOp::Greater, CompareOp::GreaterEqual];
+    const OPERATOR_BITS: u32 = 3;
+
+    /// The check `value op constant` of an [`Operand::Posting`]; `None` for `=`, or if a number is too large.
+    pub fn new(operand: usize, op: CompareOp, slot: u32) -> Option<Check> {
+        let op = Check::OPERATORS.iter().position(|known| *known == op)?;
+        let low = u16::try_from(operand << Check::OPERATOR_BITS | op).ok()?;
+        Some(Check(u32::from(low) | u32::from(u16::try_from(slot).ok()?) << u16::BITS))
+    }
+
+    /// The number of the posting whose nodes are compared.
+    #[inline]
+    pub fn operand(self) -> usize {
+        usize::from(self.0 as u16 >> Check::OPERATOR_BITS)
+    }
+
+    /// The operator.
+    #[inline]
+    pub fn op(self) -> CompareOp {
+        Check::OPERATORS[self.0 as usize & ((1 << Check::OPERATOR_BITS) - 1)]
+    }
+
+    /// The slot of the constant.
+    #[inline]
+    pub fn slot(self) -> u32 {
+        self.0 >> u16::BITS
     }
 }
 

@@ -4,16 +4,20 @@
 //! signature together. Equalities and string functions are found by a key of kind, constant and trie node; order
 //! comparisons in sorted lists per trie node and operator.
 
+mod grams;
 pub mod joins;
+mod pattern_sets;
 mod patterns;
 mod strings;
 
+pub use pattern_sets::PatternSets;
 pub use patterns::Patterns;
 pub use strings::{FoundString, StringPool, Strings, hash_slots};
 
 use crate::paths::TrieNode;
 use crate::xpath::ast::CompareOp;
 use bytemuck::{Pod, Zeroable};
+use joins::Check;
 use std::ops::Range;
 
 /// Number of a posting.
@@ -113,20 +117,26 @@ pub struct GuardList<'a> {
     pub joins: &'a [u32],
     /// Pairs of a posting that must not hold below a node, and that node's anchor ([`NO_POSTING`]: the document node).
     pub exclusions: &'a [Posting],
+    /// Comparisons that the nodes of some guards have to pass.
+    pub checks: &'a [Check],
 }
 
 impl<'a> GuardList<'a> {
-    /// Numbers in front of a list: how many there are of the first three, and how many words of the other two.
+    /// Numbers in front of a list: how many there are of the first three, and how many words of the next two.
     pub const HEAD: usize = 5;
+    /// The number of checks shares a word with that of places, from this bit on.
+    pub const CHECKS_SHIFT: u32 = 16;
 
     #[inline]
     fn read(words: &'a [u32]) -> Option<GuardList<'a>> {
         let (head, rest) = words.split_first_chunk::<{ GuardList::HEAD }>()?;
         let (guards, rest) = rest.split_at_checked(head[0] as usize)?;
         let (anchors, rest) = rest.split_at_checked(head[1] as usize)?;
-        let (places, rest) = rest.split_at_checked(head[2] as usize)?;
+        let (places, rest) = rest.split_at_checked((head[2] & ((1 << GuardList::CHECKS_SHIFT) - 1)) as usize)?;
         let (joins, rest) = rest.split_at_checked(head[3] as usize)?;
-        Some(GuardList { guards, anchors, places, joins, exclusions: rest.get(..head[4] as usize)? })
+        let (exclusions, rest) = rest.split_at_checked(head[4] as usize)?;
+        let checks = bytemuck::cast_slice(rest.get(..(head[2] >> GuardList::CHECKS_SHIFT) as usize)?);
+        Some(GuardList { guards, anchors, places, joins, exclusions, checks })
     }
 }
 

@@ -1,19 +1,59 @@
-//! String functions: all `contains` and `starts-with` constants of a segment in one automaton.
+//! String functions: which of many constants a value contains or starts with.
 
-use super::{PredicateIndex, ProbeKind, Strings, constant_key, parts_of_key};
+use super::Strings;
+use super::grams::Grams;
 use aho_corasick::automaton::{Automaton, StateID};
 use aho_corasick::nfa::contiguous::NFA;
-use aho_corasick::{Anchored, MatchKind, Span};
+use aho_corasick::{Anchored, MatchKind};
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
+use std::sync::OnceLock;
 
-/// The automaton over the constants of the pattern probes (Aho & Corasick, CACM 18(6), 1975).
+/// So few constants are searched one by one, with vector instructions, in values of at least so many bytes.
+const FEW_CONSTANTS: usize = 4;
+const LONG_VALUE: usize = 64;
+/// The comparisons for each byte of a value after which the automaton takes over, and those that any value may take.
+const STEPS_FOR_A_BYTE: usize = 4;
+const STEPS_FOR_A_VALUE: usize = 256;
+
+/// String constants, to be searched in values.
+///
+/// They are found by their first bytes ([`Grams`]). A value that resembles many of them at many positions would make that
+/// quadratic, so it goes to an automaton (Aho & Corasick, CACM 18(6), 1975), which is slower but linear.
 #[derive(Debug)]
 pub struct Patterns {
-    automaton: Option<NFA>,
+    /// The constants of at least 4 bytes, of 2 or 3 bytes, of one byte, and the empty constant.
+    long: Grams<4>,
+    short: Grams<2>,
+    single: Grams<1>,
+    empty: Option<u32>,
     constants: Vec<u32>,
-    /// Patterns before the first constant, see [`spacer`].
-    spacers: usize,
+    /// Built when a value first needs it; `None` if there are too many constants for one automaton.
+    automaton: OnceLock<Option<NFA>>,
+}
+
+/// The constants that were found in one value. Most values have few.
+#[derive(Default)]
+struct Found {
+    first: [u32; 8],
+    count: usize,
+    others: Option<HashSet<u32, FixedState>>,
+}
+
+impl Found {
+    /// Adds a constant; whether it is new.
+    #[inline]
+    fn insert(&mut self, constant: u32) -> bool {
+        if self.first[..self.count].contains(&constant) {
+            return false;
+        }
+        let Some(free) = self.first.get_mut(self.count) else {
+            return self.others.get_or_insert_default().insert(constant);
+        };
+        *free = constant;
+        self.count += 1;
+        true
+    }
 }
 
 /// A pattern that no text contains, since its bytes are none of UTF-8, to come before so many others.
@@ -28,46 +68,79 @@ fn spacer(count: usize) -> Option<Vec<u8>> {
 }
 
 impl Patterns {
-    /// Collects and compiles the constants; done once per segment and process, when a document first needs it.
-    pub fn new(predicates: &PredicateIndex<'_>, strings: Strings<'_>) -> Patterns {
-        // The keys of all kinds that are patterns come last.
-        let first = constant_key(ProbeKind::Contains, 0);
-        let patterns = predicates.probes.partition_point(|key| parts_of_key(*key).1 < first);
-        let mut constants: Vec<u32> =
-            predicates.probes[patterns..].iter().map(|key| parts_of_key(*key).1 as u32).collect();
-        constants.sort_unstable();
-        constants.dedup();
-        Patterns::over(constants, strings)
-    }
-
     /// Compiles these string constants, each given once.
     pub fn over(constants: Vec<u32>, strings: Strings<'_>) -> Patterns {
-        let spacer = spacer(constants.len());
-        let texts = constants.iter().map(|constant| strings.get(*constant).as_bytes());
-        let automaton = NFA::builder()
-            .match_kind(MatchKind::Standard)
-            .build(spacer.iter().map(|spacer| &spacer[..]).chain(texts))
-            .ok();
-        Patterns { automaton, constants, spacers: usize::from(spacer.is_some()) }
+        let of_lengths = |least: usize, most: usize| {
+            constants
+                .iter()
+                .copied()
+                .filter(move |constant| (least..=most).contains(&strings.bytes_of(*constant).len()))
+        };
+        let (long, short) = (Grams::new(of_lengths(4, usize::MAX), strings), Grams::new(of_lengths(2, 3), strings));
+        let (single, empty) = (Grams::new(of_lengths(1, 1), strings), of_lengths(0, 0).next());
+        Patterns { long, short, single, empty, constants, automaton: OnceLock::new() }
     }
 
     /// Bytes in use.
     pub fn memory_bytes(&self) -> usize {
-        self.automaton.as_ref().map_or(0, NFA::memory_usage) + self.constants.capacity() * 4
+        let automaton = self.automaton.get().and_then(Option::as_ref).map_or(0, NFA::memory_usage);
+        let grams = self.long.memory_bytes() + self.short.memory_bytes() + self.single.memory_bytes();
+        automaton + grams + self.constants.capacity() * 4
+    }
+
+    /// Calls `found` for each constant that a value starts with.
+    #[inline]
+    pub fn prefixes(&self, value: &[u8], strings: Strings<'_>, mut found: impl FnMut(u32)) {
+        self.empty.into_iter().for_each(&mut found);
+        self.single.prefixes(value, strings, &mut found);
+        self.short.prefixes(value, strings, &mut found);
+        self.long.prefixes(value, strings, &mut found);
     }
 
     /// Calls `found(constant, at_start)` for each constant in a value, once.
     pub fn scan(&self, value: &[u8], strings: Strings<'_>, mut found: impl FnMut(u32, bool)) {
-        let Some(automaton) = &self.automaton else {
-            // Too many patterns for one automaton: one search each, slow but right.
-            for constant in &self.constants {
-                if let Some(at) = memchr::memmem::find(value, strings.bytes_of(*constant)) {
-                    found(*constant, at == 0);
-                }
+        if self.constants.len() <= FEW_CONSTANTS && value.len() >= LONG_VALUE {
+            return self.scan_for_each(value, strings, &mut found);
+        }
+        let mut known = Found::default();
+        let mut once = |constant: u32, at_start: bool| {
+            if known.insert(constant) {
+                found(constant, at_start);
             }
-            return;
         };
-        let Ok(start) = automaton.start_state(Anchored::No) else { return };
+        self.empty.into_iter().for_each(|constant| once(constant, true));
+        let steps = STEPS_FOR_A_VALUE + STEPS_FOR_A_BYTE * value.len();
+        let is_done = self.single.occurrences(value, strings, steps, &mut once)
+            && self.short.occurrences(value, strings, steps, &mut once)
+            && self.long.occurrences(value, strings, steps, &mut once);
+        if !is_done {
+            self.scan_by_automaton(value, strings, &mut once);
+        }
+    }
+
+    /// One search for each constant.
+    fn scan_for_each(&self, value: &[u8], strings: Strings<'_>, found: &mut dyn FnMut(u32, bool)) {
+        for constant in &self.constants {
+            if let Some(at) = memchr::memmem::find(value, strings.bytes_of(*constant)) {
+                found(*constant, at == 0);
+            }
+        }
+    }
+
+    #[cold]
+    fn scan_by_automaton(&self, value: &[u8], strings: Strings<'_>, found: &mut dyn FnMut(u32, bool)) {
+        let automaton = self.automaton.get_or_init(|| {
+            let spacer = spacer(self.constants.len());
+            let texts = self.constants.iter().map(|constant| strings.bytes_of(*constant));
+            let texts = spacer.iter().map(|spacer| &spacer[..]).chain(texts);
+            NFA::builder().match_kind(MatchKind::Standard).prefilter(false).build(texts).ok()
+        });
+        let Some((automaton, mut state)) =
+            automaton.as_ref().and_then(|automaton| Some((automaton, automaton.start_state(Anchored::No).ok()?)))
+        else {
+            return self.scan_for_each(value, strings, found);
+        };
+        let spacers = automaton.patterns_len() - self.constants.len();
         let mut known: HashSet<u32, FixedState> = HashSet::default();
         let mut arrive = |state: StateID, end: usize| {
             // The longest comes first. The others end it, so that they were found where it was found first.
@@ -76,26 +149,16 @@ impl Patterns {
                 if !known.insert(pattern.as_u32()) {
                     break;
                 }
-                found(self.constants[pattern.as_usize() - self.spacers], automaton.pattern_len(pattern) == end);
+                found(self.constants[pattern.as_usize() - spacers], automaton.pattern_len(pattern) == end);
             }
         };
-        if automaton.is_match(start) {
-            arrive(start, 0);
+        if automaton.is_match(state) {
+            arrive(state, 0);
         }
-        let (mut state, mut at) = (start, 0);
-        while at < value.len() {
-            if state == start
-                && let Some(prefilter) = automaton.prefilter()
-            {
-                match prefilter.find_in(value, Span::from(at..value.len())).into_option() {
-                    Some(next) => at = next,
-                    None => break,
-                }
-            }
-            state = automaton.next_state(Anchored::No, state, value[at]);
-            at += 1;
+        for (at, byte) in value.iter().enumerate() {
+            state = automaton.next_state(Anchored::No, state, *byte);
             if automaton.is_match(state) {
-                arrive(state, at);
+                arrive(state, at + 1);
             }
         }
     }
@@ -106,27 +169,55 @@ mod tests {
     use super::super::StringPool;
     use super::*;
 
-    #[test]
-    fn each_constant_in_a_value_is_found_once() {
+    /// Every way to search finds what `str::find` does.
+    fn check(texts: &[String], values: &[String]) {
         let mut pool = StringPool::default();
-        let constants: Vec<u32> =
-            ["a", "aa", "aaa", "ba", "cab", "ab", "zz", "b"].iter().map(|text| pool.intern(text)).collect();
+        let mut constants: Vec<u32> = texts.iter().map(|text| pool.intern(text)).collect();
+        constants.sort_unstable();
+        constants.dedup();
         let (bytes, offsets, slots) = pool.freeze();
         let strings = Strings { bytes: &bytes, offsets: &offsets, slots: &slots };
         let patterns = Patterns::over(constants.clone(), strings);
-        let without_automaton = Patterns { automaton: None, constants: constants.clone(), spacers: 0 };
-        for value in ["", "a", "xaaax", "aaaaaaaaaaaa", "cabab", "bcab", "zaz", "abcabzz", "babaaab"] {
+        for value in values {
             let expected: Vec<(u32, bool)> = constants
                 .iter()
                 .filter_map(|constant| value.find(strings.get(*constant)).map(|at| (*constant, at == 0)))
                 .collect();
-            for patterns in [&patterns, &without_automaton] {
-                let mut found = Vec::new();
-                patterns.scan(value.as_bytes(), strings, |constant, at_start| found.push((constant, at_start)));
+            let (mut found, mut prefixes) = ([Vec::new(), Vec::new(), Vec::new()], Vec::new());
+            let bytes = value.as_bytes();
+            patterns.scan(bytes, strings, |constant, at_start| found[0].push((constant, at_start)));
+            patterns.scan_for_each(bytes, strings, &mut |constant, at_start| found[1].push((constant, at_start)));
+            patterns.scan_by_automaton(bytes, strings, &mut |constant, at_start| found[2].push((constant, at_start)));
+            for mut found in found {
                 found.sort_unstable();
                 assert_eq!(found, expected, "{value}");
             }
+            patterns.prefixes(bytes, strings, |constant| prefixes.push((constant, true)));
+            prefixes.sort_unstable();
+            assert!(prefixes.iter().eq(expected.iter().filter(|(_, at_start)| *at_start)), "{value}");
         }
+    }
+
+    #[test]
+    fn each_constant_in_a_value_is_found_once() {
+        let mut seed = 1u64;
+        let mut texts = |count: usize, longest: u64| -> Vec<String> {
+            let mut below = |end: u64| {
+                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                (seed >> 33) % end
+            };
+            let letters = ['a', 'a', 'a', 'b', '\0', 'é'];
+            (0..count).map(|_| (0..=below(longest)).map(|_| letters[below(6) as usize]).collect()).collect()
+        };
+        for count in [1, 4, 30, 600] {
+            check(&texts(count, 14), &[texts(100, 12), texts(30, 150), vec![String::new()]].concat());
+        }
+    }
+
+    #[test]
+    fn values_that_resemble_many_constants_everywhere() {
+        let texts: Vec<String> = (0..200).flat_map(|count| ["a".repeat(count), "a".repeat(count) + "b"]).collect();
+        check(&texts[1..], &["a".repeat(3000), "a".repeat(150) + "b", "b".to_owned() + &"a".repeat(500) + "b"]);
     }
 
     #[test]
@@ -138,7 +229,8 @@ mod tests {
         let patterns = Patterns::over(constants.clone(), strings);
         let mut found = Vec::new();
         patterns.scan(b"an id1234", strings, |constant, at_start| found.push((constant, at_start)));
+        patterns.scan_by_automaton(b"an id1234", strings, &mut |constant, at_start| found.push((constant, at_start)));
         found.sort_unstable();
-        assert_eq!(found, [1, 12, 123, 1234].map(|number| (constants[number], false)));
+        assert_eq!(found, [1, 1, 12, 12, 123, 123, 1234, 1234].map(|number| (constants[number], false)));
     }
 }

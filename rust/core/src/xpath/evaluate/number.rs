@@ -1,5 +1,7 @@
 //! Numbers: from and to strings (§4.2, §4.4), and rounding.
 
+use crate::library::text::trim;
+
 /// The number that a string denotes: optional white space, an optional minus sign, digits with at most one point;
 /// anything else, exponents included, is NaN.
 pub fn to_number(text: &str) -> f64 {
@@ -8,17 +10,27 @@ pub fn to_number(text: &str) -> f64 {
     if digits.len() > LONG {
         return long_number(digits).copysign(if digits.len() < trimmed.len() { -1.0 } else { 1.0 });
     }
-    let mut seen_digit = false;
-    let mut seen_point = false;
-    for byte in digits.bytes() {
+    let (mut integer, mut point) = (0u64, None);
+    for (at, byte) in digits.bytes().enumerate() {
         match byte {
-            b'0'..=b'9' => seen_digit = true,
-            b'.' if !seen_point => seen_point = true,
+            b'0'..=b'9' => integer = integer.wrapping_mul(10).wrapping_add(u64::from(byte - b'0')),
+            b'.' if point.is_none() => point = Some(at),
             _ => return f64::NAN,
         }
     }
-    if seen_digit { trimmed.parse().unwrap_or(f64::NAN) } else { f64::NAN }
+    match digits.len() - usize::from(point.is_some()) {
+        0 => f64::NAN,
+        // Both operands are exact, so that the quotient is rounded once (Clinger, PLDI 1990).
+        count if count < POWERS_OF_TEN.len() => {
+            let number = integer as f64 / POWERS_OF_TEN[point.map_or(0, |at| count - at)];
+            if digits.len() < trimmed.len() { -number } else { number }
+        }
+        _ => trimmed.parse().unwrap_or(f64::NAN),
+    }
 }
+
+/// Every integer below the last of them is a double.
+const POWERS_OF_TEN: [f64; 16] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 
 /// With more digits than this a number is read by [`long_number`].
 const LONG: usize = 4096;
@@ -54,10 +66,6 @@ fn long_number(digits: &str) -> f64 {
     }
     let (decimals, rest) = decimals.split_at(decimals.len().min(MOST_DECIMALS));
     format!("{whole}.{decimals}{}", u8::from(has_nonzero(rest))).parse().unwrap_or(f64::NAN)
-}
-
-fn trim(text: &str) -> &str {
-    text.trim_matches([' ', '\t', '\n', '\r'])
 }
 
 /// A number as a string: no exponent, no point in integers, and the fewest digits that tell it from every other
@@ -101,6 +109,15 @@ mod tests {
         }
         assert!(to_number("-0").is_sign_negative());
         assert_eq!(to_number(&"9".repeat(400)), f64::INFINITY);
+    }
+
+    #[test]
+    fn short_numbers_are_rounded_correctly() {
+        for seed in 1..20_000u64 {
+            let mut text = (seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (seed % 60)).to_string();
+            text.insert(seed as usize / 60 % (text.len() + 1), '.');
+            assert_eq!(Ok(to_number(&text)), text.parse(), "{text}");
+        }
     }
 
     #[test]
