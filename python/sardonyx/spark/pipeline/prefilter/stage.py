@@ -95,6 +95,8 @@ class Prefilter:
         name, payload = sf.col("document_id"), sf.col("matches.payload")
         key = sf.when(sf.col("matches.stated_id").isNull(), name)  # without an id, the service's profile assigns it
         texts = {"document-id": key, "stream": sf.col("stream"), "timestamp": _iso_timestamp(documents)}
+        # A document without an id is named after its Kafka record, which is another record if this batch is repeated.
+        texts["idempotency-key"] = sf.when(key.isNull(), name)
         if self._settings.source.is_of_transport("timestamp"):
             texts["arrival-time"] = texts["timestamp"]  # so that `joins.timestamps` of the service takes precedence
         pairs = (sf.struct(sf.lit(each).alias("key"), texts[each].cast("binary").alias("value")) for each in texts)
