@@ -50,6 +50,13 @@ SETTINGS: Mapping[str, tuple[str, str]] = {
 TASK_ATTEMPTS = 4
 """A local master gives up at the first lost worker by default; a cluster tries four times, and so do we."""
 
+_LATE_COMPILING = (
+    "-XX:Tier4InvocationThreshold=200000 -XX:Tier4MinInvocationThreshold=24000 -XX:Tier4CompileThreshold=600000 "
+    "-XX:Tier4BackEdgeThreshold=1600000"
+)
+"""Forty times the JVM's defaults, with which its optimising compiler takes a third of the CPU time of a short run, for
+code that only starts Spark. Code that runs for each row still gets there at once."""
+
 _FLAGS = {
     "--master": "spark.master",
     "--name": "spark.app.name",
@@ -122,6 +129,10 @@ def _launch(cores: int, defaults: dict[str, str], settings: dict[str, str]) -> S
         if given["spark.master"].partition("[")[0] == "local":
             defaults |= {name: value for name, (value, _) in SETTINGS.items()}
             defaults["spark.sql.shuffle.partitions"] = str(cores)
+            defaults["spark.driver.extraJavaOptions"] += f" {_LATE_COMPILING}"
+            interpreter = given.get("spark.pyspark.python") or os.environ.get("PYSPARK_PYTHON") or sys.executable
+            if sys.platform == "linux" and interpreter == sys.executable:  # macOS's libraries do not survive a fork
+                defaults["spark.python.daemon.module"] = "sardonyx.spark.daemon"
         with _environment({"PYSPARK_PYTHON": sys.executable}):
             return _start(defaults | given)
 

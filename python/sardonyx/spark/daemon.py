@@ -1,0 +1,37 @@
+"""PySpark's daemon for a local session, which imports once what each of its forked workers would import for itself.
+
+Spark runs this module in place of `pyspark.daemon`. Nothing may be printed: the JVM reads a port from the output.
+"""
+
+from __future__ import annotations
+
+import gc
+import importlib
+import os
+import runpy
+import sys
+from contextlib import suppress
+
+_PRELOADED = ("pyspark.worker", "pandas", "sardonyx.spark.column.task", "sardonyx.spark.inputs.records")
+
+
+def _prefer_installed_pyspark() -> None:
+    """Spark puts an archive of PySpark first on the path. It has no bytecode, unlike the package that contains it."""
+    archives = {os.path.realpath(f"{folder}/pyspark/python/lib/pyspark.zip") for folder in sys.path}
+    sys.path[:] = [entry for entry in sys.path if os.path.realpath(entry) not in archives]
+
+
+def _preload() -> None:
+    for name in _PRELOADED:
+        with suppress(ImportError):  # a task that needs the module reports it
+            importlib.import_module(name)
+    if (random := sys.modules.get("numpy.random")) is not None:
+        os.register_at_fork(after_in_child=random.seed)  # otherwise all workers would draw the same numbers
+    gc.freeze()
+
+
+if __name__ == "__main__":
+    _prefer_installed_pyspark()
+    if sys.argv[1:] in ([], ["pyspark.worker"]):  # other daemons serve the planning of queries
+        _preload()
+    runpy.run_module("pyspark.daemon", run_name="__main__")
