@@ -47,10 +47,11 @@ BENCHMARKS = {
     "feeds": "polling 1,000 feeds: threads, CPU time and bursts; repairing feeds",
     "spark_throughput": "Spark from end to end, beside the same work in process and xpath_boolean",
     "spark_column": "CPU time of the Spark column on six corpora, in the JVM and the Python workers",
+    "spark_files": "CPU time of `sardonyx run` on many small files, beyond its start-up, once and as a stream",
     "spark_buckets": "CPU time of stream joins on the driver and on the executors, and with ten times the state",
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
-_COMPARING = ("mixed", "spark_column", "corpora", "events", "publishing", "endpoints")
+_COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publishing", "endpoints")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))
