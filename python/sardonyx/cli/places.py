@@ -64,7 +64,8 @@ def check_sink(path: str, is_new: bool) -> None:
     while not os.path.lexists(place):
         place = os.path.dirname(place)
     is_used = is_new and os.path.isdir(local) and bool(os.listdir(local))
-    _need(not is_used, f"the sink {path} holds results already; use another folder, or a stream with --checkpoint")
+    remedy = "replace them with --overwrite (sink.overwrite), or use another folder, or a stream with --checkpoint"
+    _need(not is_used, f"the sink {path} holds results already; {remedy}")
     _need(os.path.isdir(place), f"the sink {path} cannot be a folder: {place} is not a folder")
     _need(_allows(place, os.W_OK | os.X_OK), f"the sink {path} cannot be written: permission denied for {place}")
 

@@ -92,6 +92,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 @click.option("--sink-format", metavar="NAME", help="Spark's format of the sink.  [default: parquet with --sink]")
 @old_flag("--sink-kind", "--sink-format", ("parquet", "jsonl", "console"))
 @_options("sink")
+@click.option("--overwrite", is_flag=True, help="Without a checkpoint: replace the results of an earlier run.")
 @click.option(
     "--prefilter",
     is_flag=True,
@@ -191,6 +192,8 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
         own["kind"] = given.get(f"{part}_kind")
         if part == "source":
             own |= {"record": given["record"], "stream": given["stream"], "profile": given.get("profile_name")}
+        else:
+            own["overwrite"] = given.get("overwrite") or None
         own = {name: value for name, value in own.items() if value is not None}
         if own:
             of_file = settings.get(part) or {}
@@ -236,7 +239,8 @@ def _check(settings: PipelineSettings) -> None:
         if not is_published(subscriptions):
             _check_subscriptions(str(subscriptions), settings.checkpoint)
     if settings.sink.path is not None and is_local:
-        places.check_sink(settings.sink.path, is_new=settings.checkpoint is None and not settings.sink.by_outcome)
+        replaces = settings.sink.overwrite or settings.sink.by_outcome
+        places.check_sink(settings.sink.path, is_new=settings.checkpoint is None and not replaces)
 
 
 def _check_subscriptions(path: str, checkpoint: str | None) -> None:

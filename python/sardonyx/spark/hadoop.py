@@ -24,23 +24,24 @@ class HadoopPath:
         self._files = HadoopFileSystem(spark, path, options)
         self._make, self._system = self._files.path, self._files.java
         self._path = self._system.makeQualified(self._make(path))
+        self._uri = str(self._path.toString())
 
     def __str__(self) -> str:
         """The absolute path with its scheme."""
-        return str(self._path.toString())
+        return self._uri
 
     @property
     def is_local(self) -> bool:
         """Whether it is on the local file system, which includes mounts."""
         return str(self).startswith("file:")
 
-    def exists(self) -> bool:
-        """Whether there is a file or directory of exactly this name."""
-        return bool(self._system.exists(self._path))
+    def exists(self, name: str | None = None) -> bool:
+        """Whether there is a file or directory of exactly this path, or of a name in this directory."""
+        return bool(self._system.exists(self._path if name is None else self._make(self._path, name)))
 
-    def names(self) -> list[str]:
-        """The entries of the directory; none if it does not exist."""
-        return [entry.name for entry in self._files.entries(str(self))]
+    def names(self, below: str | None = None) -> list[str]:
+        """The entries of the directory, or of a subdirectory; none if it does not exist."""
+        return [entry.name for entry in self._files.entries(str(self) if below is None else child(str(self), below))]
 
     def has(self, pattern: str) -> bool:
         """Whether anything in the directory matches a glob pattern."""
@@ -55,8 +56,8 @@ class HadoopPath:
 
     def read(self, name: str) -> bytes | None:
         """The content of a small file; `None` if there is none."""
-        try:
-            return self._files.read(child(str(self), name))
+        try:  # asking first is cheaper than an exception of the JVM
+            return self._files.read(child(str(self), name)) if self.exists(name) else None
         except FileNotFoundError:
             return None
 
@@ -68,9 +69,13 @@ class HadoopPath:
         self._system.delete(file, False)
         self._rename(temporary, file)
 
+    def delete(self, name: str) -> None:
+        """Delete a file or subdirectory, if it exists."""
+        self._files.delete(self._make(self._path, name).toString(), recursive=True)
+
     def replace(self, source: str, target: str) -> None:
-        """Rename the subdirectory `source` to `target`, which is deleted first. Not atomic."""
-        self._system.delete(self._make(self._path, target), True)
+        """Rename the file or subdirectory `source` to `target`, which is deleted first. Not atomic."""
+        self.delete(target)
         self._rename(self._make(self._path, source), self._make(self._path, target))
 
     def _rename(self, source: Any, target: Any) -> None:

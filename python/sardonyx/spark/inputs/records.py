@@ -172,6 +172,8 @@ class SplitTask:
 
 
 def _local(path: str) -> str:
+    if path.startswith("file:/") and not path.startswith("file://"):  # Spark's form; parsing costs as much as reading
+        return path.removeprefix("file:")
     parts = urlsplit(path)
     if parts.scheme not in ("", "file") or (parts.scheme and parts.netloc):
         raise ValueError(f"{path}: this session reads local or mounted files only; other URIs need classic Spark")

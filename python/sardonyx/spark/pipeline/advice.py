@@ -46,7 +46,7 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
             "option startingOffsets to earliest (with a new checkpoint) to read those, or to latest to confirm"
         )
     if "mode" in map(str.lower, settings.sink.options) and settings.sink.format in (*FILE_SOURCES, "delta"):
-        yield "the sink option mode has no effect: a stream appends, and sink.by_outcome lets a run replace its results"
+        yield "the sink option mode has no effect: a stream appends, and sink.overwrite lets a run replace its results"
 
 
 class JoinAdvice:

@@ -15,10 +15,11 @@ from sardonyx.profiles import Profile
 from sardonyx.spark.column.population import local_dtd
 from sardonyx.spark.inputs.chunks import chunk_rows
 from sardonyx.spark.inputs.envelopes import unwrapped
-from sardonyx.spark.inputs.listing import without_authority
+from sardonyx.spark.inputs.listing import SourceFiles, without_authority
 from sardonyx.spark.inputs.records import document_rows
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.portability import in_session, try_timestamp
 from sardonyx.spark.streams.skipped import OpenedFiles
 
@@ -43,17 +44,19 @@ def source_documents(spark: SparkSession, settings: PipelineSettings, opened: Op
     Files also have `error`, the reason for a missing payload, and their tasks report to `opened`. Raises
     `SettingsError`, and Spark's errors.
     """
-    # Spark binds these settings when it analyses a plan. So a private copy of the session analyses it, and the caller's
-    # session, unchanged, runs it: the query is among its `streams`, and its listeners see it.
-    private = SparkSession(spark.sparkContext, spark._jsparkSession.cloneSession())
-    for name, value in _SQL_SETTINGS.items():
-        private.conf.set(name, settings.spark.get(name, value))
-    return in_session(spark, _documents(private, settings, opened))
+    # Spark binds these settings when it analyses a plan, and packs files as the reader's session says. So a private
+    # copy of the session reads, and the caller's, unchanged, gets the plan: a query is then among its `streams`.
+    files = source_files(spark, settings.source)
+    interpreted = {name: settings.spark.get(name, value) for name, value in _SQL_SETTINGS.items()}
+    private = private_session(spark, interpreted | tuning(spark, settings, has_local_documents=files.is_local))
+    return in_session(spark, _documents(private, settings, files, opened))
 
 
-def _documents(spark: SparkSession, settings: PipelineSettings, opened: OpenedFiles | None) -> DataFrame:
+def _documents(
+    spark: SparkSession, settings: PipelineSettings, files: SourceFiles, opened: OpenedFiles | None
+) -> DataFrame:
     source, streaming = settings.source, settings.checkpoint is not None
-    path, root, options, is_local = source_files(spark, source)
+    path, root, options, is_local = files
     is_files = source.format == "binaryFile"
     reader: Any = (spark.readStream if streaming else spark.read).format(source.format)
     if source.columns is not None:

@@ -1,6 +1,7 @@
 """The two layouts of a directory of results, and reading either.
 
-Flat, the default; a run without a checkpoint writes its files directly into the directory:
+Flat, the default; a run without a checkpoint writes its files directly into the directory, and lists them in
+`_SARDONYX_FILES`:
 
     _SARDONYX                             JSON: `run`, the id of the stream that writes here, and `format`
     batch_id=N/                           rows of `schemas.JOINED`

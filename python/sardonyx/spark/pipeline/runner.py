@@ -32,10 +32,11 @@ from sardonyx.spark.joins.buckets.stream import STATE_STORE
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, JoinAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
+from sardonyx.spark.pipeline.rows import result_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
+from sardonyx.spark.pipeline.tuning import private_session, tuning
 from sardonyx.spark.pipeline.writing import Sink, open_sink
-from sardonyx.spark.portability import require_classic
-from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.portability import in_session, require_classic
 from sardonyx.spark.session import local_session
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.each_batch import EachBatch
@@ -113,9 +114,10 @@ def run_pipeline(
     open. The session's settings and other jobs are left alone. You can stop a stream at any time, also with Ctrl-C; run
     it again, and it resumes from its checkpoint. The logger `sardonyx` names the files that Spark skips.
 
-    Raises `SettingsError` for a URI that Spark cannot open and for a stream's sink with another run's results,
-    `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of subscriptions and of Spark,
-    such as its `AnalysisException` if the sink of a single run exists.
+    Raises `SettingsError` for a session of Spark Connect, a URI that Spark cannot open and a sink with results that the
+    run may not replace, `GenerationError` or `JoinStateError` for an incomplete checkpoint, and the errors of
+    subscriptions and of Spark, such as its `AnalysisException` if the sink of a single run exists and `sink.overwrite`
+    is not set.
     """
     _defaults(settings)  # refuses an unknown profile before the JVM starts
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
@@ -147,10 +149,14 @@ def run_documents(
         _LOG.warning("%s", warning)
     skipped = _skipped_files(spark, settings, hooks)
     _interruptible(skipped.check, lambda: None, hooks.poll)
-    if prefilter is not None:
-        _prefilter_once(documents, settings, on_batch, prefilter)
-    else:
-        _run_once(documents, settings, on_batch, hooks)
+    documents = in_session(private_session(spark, tuning(spark, settings)), documents)
+    try:
+        if prefilter is not None:
+            _prefilter_once(documents, settings, on_batch, prefilter)
+        else:
+            _run_once(documents, settings, on_batch, hooks)
+    finally:  # `createDataFrame` makes the private session the JVM's active one
+        spark._jsparkSession.setActiveSession(spark._jsparkSession)
 
 
 def _skipped_files(
@@ -211,7 +217,7 @@ def _run_once(
                 arrival=settings.arrival,
             )
         )
-    results = _observed_results(matched, joined, counts, hooks, advice)
+    results = _observed_results(matched, joined, counts, _metrics(hooks), advice)
 
     def write() -> None:
         sink.claim()
@@ -324,10 +330,11 @@ def _run_stream(
     opened: OpenedFiles | None,
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
+    metrics = _metrics(hooks)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
-        results = _observed_results(matched, joined, counts, hooks, advice)
+        results = _observed_results(matched, joined, counts, metrics, advice)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
@@ -341,6 +348,8 @@ def _run_stream(
         nonlocal started
         started = time.monotonic()
         with busy:
+            while untuned:  # Spark runs a stream in a copy of the session, which is the batch's
+                batch.sparkSession.conf.set(*untuned.popitem())
             if prefilter is None:
                 sink.claim()
             if batch_id <= last_begun and (prefilter is not None or sink.repeats_replays):
@@ -393,6 +402,7 @@ def _run_stream(
             query.stop()
 
     for attempts_left in reversed(range(START_ATTEMPTS)):
+        untuned = tuning(spark, settings)
         query = writer.trigger(**trigger).start()
         try:
             _interruptible(watch, stop, hooks.poll)
@@ -403,12 +413,16 @@ def _run_stream(
             _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
 
 
+def _metrics(hooks: Hooks) -> list[Column]:
+    """What is counted of the documents of each batch."""
+    return [*match_counts(), *map(sf.expr, hooks.metrics)]
+
+
 def _observed_results(
-    matched: DataFrame, joined: DataFrame | None, counts: Observation, hooks: Hooks, advice: JoinAdvice
+    matched: DataFrame, joined: DataFrame | None, counts: Observation, metrics: list[Column], advice: JoinAdvice
 ) -> DataFrame:
     """`result_rows`, whose evaluation fills `counts`."""
-    metrics = [*match_counts(), *map(sf.expr, hooks.metrics), *([] if joined is None else advice.metrics())]
-    return result_rows(matched.observe(counts, *metrics), joined)
+    return result_rows(matched.observe(counts, *metrics, *([] if joined is None else advice.metrics())), joined)
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:
@@ -435,39 +449,6 @@ def _interruptible(work: Callable[[], Any], stop: Callable[[], Any], poll: Calla
             if in_main:
                 signal.signal(signal.SIGINT, former)
         job.result()
-
-
-def result_rows(matched: DataFrame, joined: DataFrame | None = None) -> DataFrame:
-    """Notifications and faults as rows of `schemas.JOINED`.
-
-    `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
-    `joined` is what joins gave of the same documents.
-    """
-    nothing = sf.lit(None)
-    reason = JOINED["error"].dataType
-    names = JOINED.names[1:]
-
-    def row(**values: Column) -> Column:
-        columns = [values.get(name, nothing).cast(JOINED[name].dataType).alias(name) for name in names]
-        return sf.struct(*columns)
-
-    def pair(found: Column) -> Column:
-        of_pair = {name: found[name] for name in ("subscription_id", "notification_id", "result")}
-        return row(**of_pair)
-
-    def undecided(found: Column) -> Column:
-        error = sf.struct(*(found[name].alias(name) for name in reason.names))  # type: ignore[attr-defined]
-        return row(subscription_id=found["subscription_id"], error=error)
-
-    error = sf.coalesce("error", "matches.error") if "error" in matched.columns else sf.col("matches.error")
-    failed = sf.array(row(error=error))
-    rows = sf.concat(
-        sf.transform("matches.notifications", pair),
-        sf.transform("matches.undecided", undecided),
-        sf.when(sf.col("matches.error").isNotNull(), failed).otherwise(sf.slice(failed, 1, 0)),
-    )
-    results = matched.select("document_id", sf.inline(rows))
-    return results if joined is None else results.unionByName(joined)
 
 
 def _report(

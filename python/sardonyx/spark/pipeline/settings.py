@@ -134,6 +134,16 @@ class SinkSettings(Settings, frozen=True):
         "fields of `error` as columns. Without a checkpoint, a run then replaces the previous one. A directory keeps "
         "the layout that it began with.",
     )
+    overwrite: bool = Field(
+        default=False,
+        description="Without a checkpoint: replace the files or the Delta table of an earlier run. A sink with data "
+        "that Sardonyx did not write is refused.",
+    )
+
+    @property
+    def location(self) -> str | None:
+        """The path, which may also be given as an option."""
+        return self.path or self.options.get("path")
 
     @model_validator(mode="before")
     @classmethod
@@ -142,12 +152,14 @@ class SinkSettings(Settings, frozen=True):
 
     @model_validator(mode="after")
     def _has_a_place(self) -> SinkSettings:
-        if self.format in FILE_FORMATS and self.path is None and "path" not in self.options:
+        if self.format in FILE_FORMATS and self.location is None:
             raise PydanticCustomError(
                 "path", "Input should have a path, where {format} is written", {"format": self.format}
             )
         if self.by_outcome and (self.format not in FILE_FORMATS or self.path is None):
             raise PydanticCustomError("by_outcome", "Input should have a file format and a path, for by_outcome")
+        if self.overwrite and (self.format not in ("delta", *FILE_FORMATS) or self.location is None):
+            raise PydanticCustomError("overwrite", "Input should have a path of files or a Delta table, for overwrite")
         return self
 
 
@@ -219,9 +231,11 @@ class PipelineSettings(Settings, frozen=True):
     )
 
     @model_validator(mode="after")
-    def _triggers_a_stream(self) -> PipelineSettings:
+    def _suits_a_stream_or_a_single_run(self) -> PipelineSettings:
         if self.checkpoint is None and self.trigger != "available_now":
             raise PydanticCustomError("trigger", "a trigger needs a checkpoint, which makes a stream")
+        if self.checkpoint is not None and self.sink.overwrite:
+            raise PydanticCustomError("overwrite", "sink.overwrite is for a run without a checkpoint: a stream appends")
         return self
 
     @model_validator(mode="after")

@@ -8,15 +8,16 @@ import re
 from collections.abc import Mapping
 from dataclasses import asdict
 
+from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
 from sardonyx.spark.pipeline.results import Owner, outcome_rows
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
-from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
 __all__ = ["Sink", "kafka_record_bytes", "open_sink"]
@@ -25,7 +26,9 @@ _BATCH = re.compile(r"batch_id=(\d+)")
 _STAGING = "_sardonyx-staging"
 _TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 """Entries that show that a directory is a table already."""
-_DELTA_COMMITS = "_delta_log/*.json"
+_RUN_FILES = "_SARDONYX_FILES"
+_FOREIGN = re.compile(r"[^._].*|_.*=.*|_delta_log|_spark_metadata|_SARDONYX|_sardonyx\.json")
+"""Entries that a reader takes for data, or that mark another kind of table."""
 _KAFKA_REQUEST_BYTES = 1024 * 1024
 """The default of the producer's `max.request.size`."""
 _KAFKA_OVERHEAD_BYTES = 128
@@ -41,76 +44,61 @@ _LOG = logging.getLogger("sardonyx")
 
 
 def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint | None) -> Sink:
-    """The sink of a run, unchanged; raises `SettingsError` if it holds results that this run does not continue."""
-    sink = settings.sink
-    if sink.format in FILE_FORMATS and sink.path is not None and (checkpoint is not None or sink.by_outcome):
-        return _BatchDirectories(sink, checkpoint, HadoopPath(spark, sink.path, sink.options))
-    if checkpoint is not None and checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
-        start = f"checkpoint {checkpoint.folder} is new, so the stream starts at batch 0"
-        has_rows = _has_rows(spark, sink)
-        if has_rows and not settings.allow_state_loss:
-            raise SettingsError(
-                f"{start}, but the {sink.format} sink has rows already, which it might duplicate. Restore the "
-                "checkpoint that wrote them, use another sink, or set allow_state_loss (--allow-state-loss) for one "
-                "run to append anyway"
-            )
-        if has_rows is not False:
-            _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, sink.format)
-    if checkpoint is not None and sink.format == "delta":
-        _check_delta_version(spark, settings, checkpoint)
+    """The sink of a run, unchanged.
+
+    Raises `SettingsError` if it holds results that this run neither continues nor may replace, and `AnalysisException`
+    if a single run finds results without `sink.overwrite`.
+    """
+    sink, directory, table = settings.sink, None, None
+    if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):
+        directory = HadoopPath(spark, sink.location, sink.options)
+        if sink.format == "delta":
+            table = DeltaTable(spark, sink, directory)
+        elif sink.by_outcome or (checkpoint is not None and sink.path is not None):
+            return _BatchDirectories(sink, checkpoint, directory)
+        elif checkpoint is None:
+            return _RunFiles(sink, directory)
+    if checkpoint is None:
+        if table is not None and table.exists():
+            if not sink.overwrite:
+                raise _exists(directory)
+            table.check_replaceable()
+        return Sink(sink, None)
+    if checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
+        has_rows = None  # a writer may not be allowed to read a sink such as Kafka
+        if directory is not None:
+            has_rows = any(map(_TABLE.fullmatch, directory.names())) if table is None else table.has_rows()
+        _check_new_stream(settings, checkpoint, has_rows)
+    if table is not None:
+        table.check_version(checkpoint, settings.allow_state_loss)
     return Sink(sink, checkpoint)
 
 
-def _check_delta_version(spark: SparkSession, settings: PipelineSettings, checkpoint: Checkpoint) -> None:
-    """Refuse a checkpoint that is behind its table: Delta ignores every write up to the last `txnVersion`."""
-    sink = settings.sink
-    path = sink.path or sink.options.get("path")
-    if path is None or checkpoint.stream_id is None:
-        return
-    directory = HadoopPath(spark, path, sink.options)
-    if not directory.has(_DELTA_COMMITS):
-        return
-    try:
-        tables = getattr(spark._jvm, "io.delta.tables.DeltaTable")
-        table = tables.forPath(spark._jsparkSession, str(directory), _file_system_options(sink))
-        version = table.deltaLog().startTransaction().txnVersion(checkpoint.stream_id)
-    except (Py4JError, TypeError) as error:  # Delta has no public API for it
-        _LOG.warning("cannot check that the checkpoint is as recent as the Delta table %s: %s", directory, error)
-        return
-    if version <= checkpoint.logs.last_planned():
-        return
-    found = f"the sink {directory} holds results up to batch {version}, which {checkpoint.folder} has not reached"
-    if not settings.allow_state_loss:
+def _check_new_stream(settings: PipelineSettings, checkpoint: Checkpoint, has_rows: bool | None) -> None:
+    start, kind = f"checkpoint {checkpoint.folder} is new, so the stream starts at batch 0", settings.sink.format
+    if has_rows and not settings.allow_state_loss:
         raise SettingsError(
-            f"{found}, so Delta would skip new results. Restore the latest checkpoint, or set allow_state_loss "
-            "(--allow-state-loss) for one run to append anyway, possibly duplicates"
+            f"{start}, but the {kind} sink has rows already, which it might duplicate. Restore the checkpoint that "
+            "wrote them, use another sink, or set allow_state_loss (--allow-state-loss) for one run to append anyway"
         )
-    _LOG.warning("%s; appending under a new txnAppId, as allow_state_loss asks", found)
-    checkpoint.renew_id()
+    if has_rows is not False:
+        _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, kind)
+
+
+def _exists(directory: HadoopPath | None) -> AnalysisException:
+    """Spark's own error for this case advises a mode, which is no setting of a pipeline."""
+    return AnalysisException(
+        f"[PATH_ALREADY_EXISTS] the sink {directory} already exists: set sink.overwrite (--overwrite) to replace the "
+        "results of an earlier run, or use another sink"
+    )
 
 
 def _writer_options(sink: SinkSettings) -> dict[str, str]:
     return (_PARQUET_OPTIONS if sink.format == "parquet" else {}) | sink.options
 
 
-def _file_system_options(sink: SinkSettings) -> dict[str, str]:
-    return {name: value for name, value in sink.options.items() if name.startswith(("fs.", "dfs."))}
-
-
-def _has_rows(spark: SparkSession, sink: SinkSettings) -> bool | None:
-    """Whether a table has rows; `None` for sinks such as Kafka, which a writer may not be allowed to read."""
-    path = sink.path or sink.options.get("path")
-    if path is None or sink.format not in ("delta", *FILE_FORMATS):
-        return None
-    directory = HadoopPath(spark, path, sink.options)
-    if sink.format != "delta":
-        return any(map(_TABLE.fullmatch, directory.names()))
-    access = _file_system_options(sink)
-    return directory.has(_DELTA_COMMITS) and not spark.read.options(**access).load(path, "delta").isEmpty()
-
-
 class Sink:
-    """Any format of Spark: a stream appends to it, and a single run fails if it exists."""
+    """Any format of Spark: a stream appends to it, and a single run creates it, or replaces a Delta table."""
 
     def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
         self._settings = settings
@@ -154,10 +142,61 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
+        elif sink.format == "delta":
+            writer = writer.options(userMetadata=SINGLE_RUN)
+            if sink.overwrite:
+                writer = writer.mode("overwrite").options(overwriteSchema="true", partitionOverwriteMode="static")
         writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
         """Store what is known of a batch once its rows are written."""
+
+
+class _RunFiles(Sink):
+    """The files of a single run, whose names are recorded, so that a rerun deletes no others."""
+
+    def __init__(self, settings: SinkSettings, directory: HadoopPath) -> None:
+        super().__init__(settings, None)
+        self._directory = directory
+        self._is_staged = directory.exists()
+        """Earlier results then stay until the new ones are complete."""
+        if self._is_staged and not settings.overwrite and directory.names():
+            raise _exists(directory)
+        self._previous = self._checked_files() if self._is_staged else []
+
+    def _checked_files(self) -> list[str]:
+        """The files of earlier runs; raises `SettingsError` if the directory has other data."""
+        recorded = set((self._directory.read(_RUN_FILES) or b"").decode(errors="replace").splitlines())
+        names = self._directory.names()
+        if foreign := [name for name in names if name not in recorded and _FOREIGN.fullmatch(name)]:
+            raise SettingsError(
+                f"the sink {self._directory} holds {min(foreign)}, which no single run has recorded as its own, and "
+                "sink.overwrite does not delete such files: move them away, or use another sink"
+            )
+        return [name for name in names if name in recorded]
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+        """Write the files, beside earlier ones if the directory exists."""
+        options = {name: value for name, value in _writer_options(self._settings).items() if name != "path"}
+        writer = results.write.format(self._settings.format).options(**options)
+        if self._is_staged:
+            writer.save(f"{self._directory}/{_STAGING}", mode="overwrite")
+        else:
+            writer.save(str(self._directory))
+
+    def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:  # noqa: ARG002
+        """Record the files, and put them in the place of earlier ones. After a crash, a rerun can replace both."""
+        directory = self._directory
+        names = directory.names(_STAGING if self._is_staged else None)
+        written = [name for name in names if name.startswith("part-")]
+        directory.write(_RUN_FILES, "".join(f"{name}\n" for name in (*self._previous, *written)))
+        if not self._is_staged:
+            return
+        for name in ("_SUCCESS", *self._previous):
+            directory.delete(name)
+        for name in (*written, *{"_SUCCESS"}.intersection(names)):
+            directory.replace(f"{_STAGING}/{name}", name)
+        directory.delete(_STAGING)
 
 
 class _BatchDirectories(Sink):
