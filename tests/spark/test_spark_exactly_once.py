@@ -251,3 +251,42 @@ def test_a_result_too_large_for_kafka_is_a_dead_letter(tmp_path):
     assert "starts at batch 0" in done.stderr
     assert done.stdout.count("oversized 1 of 2") == 3, "the stream, its replay, and a single run"
     assert done.stderr.count("batch 0 is replayed, so the kafka sink may get its rows twice") == 1
+
+
+OVERWRITTEN = """
+from pyspark.errors import AnalysisException
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, run_pipeline
+
+spark.conf.set("spark.databricks.delta.snapshotPartitions", "1")
+table = f"{folder}/out"
+
+def run(overwrite, **more):
+    sink = {"format": "delta", "path": table, "overwrite": overwrite}
+    try:
+        run_pipeline(PipelineSettings(source=f"{folder}/in", subscriptions=f"{folder}/s.txt", sink=sink, **more))
+    except (AnalysisException, SettingsError) as error:
+        print(error)
+
+run(False)
+run(False)
+run(True, fields={"n": ["/order/n", "int"]})
+spark.sql(f"INSERT INTO delta.`{table}` (n) VALUES (99)")
+run(True)
+print(*sorted(row.n for row in spark.read.load(table, "delta").collect()))
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_rerun_replaces_a_delta_table_unless_it_has_rows_of_others(tmp_path):
+    orders(tmp_path / "in", range(2))
+    drop(tmp_path, "s.txt", "/order\n")
+    environment = {**os.environ, "PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
+    command = [sys.executable, "-c", START + DELTA + OVERWRITTEN, str(tmp_path), ""]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment)
+    assert done.stdout.endswith("\n0 1 99\n"), done.stderr[-3000:]
+    exists, refused, _ = done.stdout.splitlines()[-3:]
+    assert "already exists: set sink.overwrite" in exists
+    assert "no single run of a pipeline has written (WRITE in version 2)" in refused

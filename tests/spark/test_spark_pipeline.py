@@ -153,6 +153,7 @@ def test_columns_of_other_formats_streams_and_timestamps(spark, folder):
     assert sum(report.counts["joined"] for report in reports) == 2
     assert reports[-1].joins["join_state_documents"] >= 1
     run_pipeline(settings(folder, **changes, checkpoint=None, sink={"path": str(folder / "once")}), spark=spark)
+    assert spark._jsparkSession.getActiveSession().get().equals(spark._jsparkSession), "not the run's private copy"
     once = spark.read.parquet(str(folder / "once")).where("error IS NULL").collect()
     assert {row.notification_id for row in once} == {row.notification_id for row in rows if row.error is None}
 

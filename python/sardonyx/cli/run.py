@@ -179,7 +179,7 @@ def run(context: click.Context, /, config_file: Path | None, as_json: bool, **gi
             context.exit(codes.INTERRUPTED)
     if not as_json:
         click.echo(f"in all: {counted(totals)}", err=True)
-    faults = ("dead_letters", "join_dead_letters", "undecided_pairs", "oversized_records")
+    faults = ("dead_letters", "join_dead_letters", "undecided_pairs", "oversized_records", "field_errors")
     refused += sum(totals.get(name, 0) for name in faults)
     context.exit(codes.REFUSED if refused else codes.FOUND)
 
@@ -288,6 +288,8 @@ def counted(counts: Mapping[str, int]) -> str:
     ]
     if undecided := counts.get("undecided_pairs"):
         parts.append(common.counted(undecided, "undecided pair"))
+    if unread := counts.get("field_errors"):
+        parts.append(common.counted(unread, "field error"))
     if oversized := counts.get("oversized_records"):
         parts.append(f"{common.counted(oversized, 'result')} too large for Kafka")
     return ", ".join(parts)

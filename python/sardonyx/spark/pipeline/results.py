@@ -12,6 +12,8 @@ By outcome (`SinkSettings.by_outcome`):
     batch_id=N/outcome=notification/      rows of `BY_OUTCOME`; likewise `outcome=dead_letter`
     batch_id=N/_manifest.json             the batch's generation and counts
     refused/generation=N.jsonl            subscriptions that a generation refused
+
+The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_SARDONYX_FIELDS`, as JSON.
 """
 
 from __future__ import annotations
@@ -25,16 +27,19 @@ from pyspark.sql import functions as sf
 from pyspark.sql.types import LongType, StructField, StructType
 
 from sardonyx.errors import SettingsError
+from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.settings import FILE_FORMATS
+from sardonyx.spark.portability import require_classic
 from sardonyx.spark.schemas import JOINED, REASON
 
-__all__ = ["Owner", "outcome_rows", "read_results"]
+__all__ = ["Owner", "outcome_rows", "read_results", "store_fields", "stored_fields"]
 
 _BATCH_ID, _GENERATION, _OFFSET = (StructField(name, LongType()) for name in ("batch_id", "generation", "offset"))
 BY_OUTCOME = StructType([*JOINED.fields[:-1], _GENERATION, *REASON.fields, _OFFSET])
 _RESULTS = StructType([*JOINED.fields, _BATCH_ID, _GENERATION, _OFFSET])
 _MARKERS = {False: "_SARDONYX", True: "_sardonyx.json"}
+_FIELDS = "_SARDONYX_FIELDS"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +68,32 @@ class Owner:
         directory.write(_MARKERS[self.by_outcome], json.dumps({"format": kind, "run": self.run}))
 
 
+def stored_fields(directory: HadoopPath) -> StructType:
+    """The typed columns that the results in a directory have; raises `SettingsError` if their record is damaged."""
+    content = directory.read(_FIELDS)
+    try:
+        return StructType() if content is None else StructType.fromJson(json.loads(content))
+    except (ValueError, KeyError, TypeError):
+        raise SettingsError(f"{directory}/{_FIELDS} is damaged, or not Sardonyx's: move it away") from None
+
+
+def store_fields(directory: HadoopPath, fields: StructType) -> None:
+    """Record the typed columns, because JSON has no types, and the files of a stream may have different columns."""
+    if fields.names:
+        directory.write(_FIELDS, fields.json())
+    elif directory.exists(_FIELDS):
+        directory.delete(_FIELDS)
+
+
 def outcome_rows(results: DataFrame, generation: int) -> DataFrame:
-    """Rows of `schemas.JOINED` as rows of `BY_OUTCOME`, with their `outcome`."""
+    """Rows of `schemas.JOINED` as rows of `BY_OUTCOME`, with their `outcome` and their fields."""
     added = {
         "outcome": sf.when(sf.col("error").isNull(), "notification").otherwise("dead_letter"),
         "generation": sf.lit(generation).cast("long"),
         "offset": sf.lit(None).cast("long"),
     }
-    return results.select("*", "error.*").withColumns(added).select("outcome", *BY_OUTCOME.names)
+    fields = map(quoted, results.columns[len(JOINED) :])
+    return results.select("*", "error.*").withColumns(added).select("outcome", *BY_OUTCOME.names, *fields)
 
 
 def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format: str | None = None) -> DataFrame:
@@ -78,19 +101,21 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
 
     The columns are `document_id`, `subscription_id`, `notification_id`, `result`, `document_ids` and `error` (null for
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
-    only the layout of release 3cc8c1a has the last two. `file_format` is the sink's; by default it is detected. Needs
-    classic Spark; thread-safe. Raises `SettingsError` if the directory holds no results.
+    only the layout of release 3cc8c1a has the last two. The pipeline's `fields` follow. `file_format` is the sink's;
+    by default it is detected. Thread-safe. Raises `SettingsError` with Spark Connect, and if the directory holds no
+    results.
 
         read_results(spark, "results").where("error IS NULL")
     """
+    require_classic("read_results", spark)
     directory = HadoopPath(spark, os.fspath(path))
-    owner = Owner.of(directory)
+    owner, fields = Owner.of(directory), stored_fields(directory)
     batches = "batch_id=*" if owner is not None or directory.has("batch_id=*") else ""
     kind = file_format or (_detected_format(directory, batches) if owner is None else owner.format)
-    rows = spark.createDataFrame([], _RESULTS)
+    rows = spark.createDataFrame([], StructType([*_RESULTS, *fields]))
 
     def load(pattern: str, schema: StructType) -> DataFrame:
-        reader = spark.read.schema(StructType([*schema.fields, _BATCH_ID])).option("basePath", str(directory))
+        reader = spark.read.schema(StructType([*schema, *fields, _BATCH_ID])).option("basePath", str(directory))
         return reader.load(directory.matching(pattern), kind)
 
     if owner is None or not owner.by_outcome:
@@ -104,7 +129,7 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
         parts = [part.withColumn("error", error) for part in parts]
     for part in parts:
         rows = rows.unionByName(part, allowMissingColumns=True)
-    return rows.select(*_RESULTS.names)
+    return rows.select(*_RESULTS.names, *map(quoted, fields.names))
 
 
 def _detected_format(directory: HadoopPath, batches: str) -> str:

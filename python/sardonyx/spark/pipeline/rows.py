@@ -13,11 +13,11 @@ from sardonyx.spark.schemas import JOINED, REASON
 __all__ = ["result_rows"]
 
 
-def result_rows(matched: DataFrame, joined: DataFrame | None = None) -> DataFrame:
-    """Notifications and faults as rows of `schemas.JOINED`.
+def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields: bool = False) -> DataFrame:
+    """Notifications and faults as rows of `schemas.JOINED`, followed by their document's fields if it `has_fields`.
 
     `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
-    `joined` is what joins gave of the same documents.
+    `joined` is what joins gave of the same documents, and its fields are null.
     """
     notification = _row(subscription_id="n.subscription_id", notification_id="n.notification_id", result="n.result")
     reason = ", ".join(f"u.`{name}`" for name in REASON.names)
@@ -28,8 +28,12 @@ def result_rows(matched: DataFrame, joined: DataFrame | None = None) -> DataFram
         f"transform(matches.undecided, u -> {undecided})",
         f"array_repeat({failed}, int(matches.error IS NOT NULL))",
     ]
-    results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays)}))")
-    return results if joined is None else results.unionByName(joined)
+    if has_fields:
+        unread = _row(error="struct(f.kind, f.message, NULL, NULL)")
+        arrays.append(f"transform(matches.field_errors, f -> {unread})")
+    fields = ["matches.fields.*"] if has_fields else []
+    results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays)}))", *fields)
+    return results if joined is None else results.unionByName(joined, allowMissingColumns=has_fields)
 
 
 def _row(**values: str) -> str:

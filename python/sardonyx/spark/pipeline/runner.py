@@ -1,6 +1,6 @@
 """`sardonyx run`: source, subscriptions and sink put together, with nothing but what users of Spark have themselves.
 
-Results are rows of `schemas.JOINED`, one for each notification and for each fault.
+Results are rows of `schemas.JOINED` and the typed `fields`, one for each notification and for each fault.
 """
 
 from __future__ import annotations
@@ -74,9 +74,9 @@ class BatchReport:
     generation: int
     """The generation of the subscriptions."""
     counts: dict[str, int]
-    """Those of `match_counts`, `joined` (notifications of joins) and, if there are any, `join_dead_letters` and
-    `oversized_records` (counted results that were too large for Kafka, and were written as dead letters).
-    With `prefilter`: `documents`, `handed_over` and `dead_letters`."""
+    """Those of `match_counts` (`field_errors` only with `fields`), `joined` (notifications of joins) and, if there are
+    any, `join_dead_letters` and `oversized_records` (counted results that were too large for Kafka, and were written as
+    dead letters). With `prefilter`: `documents`, `handed_over` and `dead_letters`."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
@@ -200,7 +200,8 @@ def _run_once(
     for problem in population.problems():
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
-    column = matches._column("payload", "document_id", "stream", settings.arrival, _profile_fields(settings))
+    profile, fields = _profile_fields(settings), settings.typed_fields()
+    column = matches._column("payload", "document_id", "stream", settings.arrival, profile, fields)
     matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
@@ -217,7 +218,7 @@ def _run_once(
                 arrival=settings.arrival,
             )
         )
-    results = _observed_results(matched, joined, counts, _metrics(hooks), advice)
+    results = _observed_results(matched, joined, counts, _metrics(settings, hooks), advice, settings)
 
     def write() -> None:
         sink.claim()
@@ -330,11 +331,11 @@ def _run_stream(
     opened: OpenedFiles | None,
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
-    metrics = _metrics(hooks)
+    metrics = _metrics(settings, hooks)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
-        results = _observed_results(matched, joined, counts, metrics, advice)
+        results = _observed_results(matched, joined, counts, metrics, advice, settings)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
@@ -372,7 +373,9 @@ def _run_stream(
             settings.arrival,
             settings.allow_empty_subscriptions,
         )
-        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more)
+        each = _PipelineBatch(
+            settings.subscriptions, checkpoint, handle, columns, *options, *more, fields=settings.typed_fields()
+        )
         each._profile = _profile_fields(settings)
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
@@ -413,16 +416,22 @@ def _run_stream(
             _LOG.warning("Spark's Python worker on the driver started too slowly; starting the stream again")
 
 
-def _metrics(hooks: Hooks) -> list[Column]:
+def _metrics(settings: PipelineSettings, hooks: Hooks) -> list[Column]:
     """What is counted of the documents of each batch."""
-    return [*match_counts(), *map(sf.expr, hooks.metrics)]
+    return [*match_counts(fields=bool(settings.fields)), *map(sf.expr, hooks.metrics)]
 
 
 def _observed_results(
-    matched: DataFrame, joined: DataFrame | None, counts: Observation, metrics: list[Column], advice: JoinAdvice
+    matched: DataFrame,
+    joined: DataFrame | None,
+    counts: Observation,
+    metrics: list[Column],
+    advice: JoinAdvice,
+    settings: PipelineSettings,
 ) -> DataFrame:
     """`result_rows`, whose evaluation fills `counts`."""
-    return result_rows(matched.observe(counts, *metrics, *([] if joined is None else advice.metrics())), joined)
+    observed = matched.observe(counts, *metrics, *([] if joined is None else advice.metrics()))
+    return result_rows(observed, joined, bool(settings.fields))
 
 
 def _ensure_observed(results: DataFrame, counts: Observation) -> None:

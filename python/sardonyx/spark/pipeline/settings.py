@@ -10,10 +10,14 @@ from typing import Annotated, Any, Literal
 from pydantic import BeforeValidator, Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
+from sardonyx.errors import SettingsError
+from sardonyx.fields import Fields
 from sardonyx.notification_ids import IdRule
+from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
+from sardonyx.spark.schemas import JOINED, REASON
 from sardonyx.spark.subscriptions import is_store
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
@@ -31,6 +35,9 @@ _COLUMNS: dict[str, dict[str, str]] = {
 
 FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 """Formats of Spark that write folders of files, and can hold the results."""
+
+_RESULT_COLUMNS = {*JOINED.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
+"""The columns of the results in all layouts, whose names no field may have."""
 
 
 def _path(given: Any) -> Any:
@@ -163,6 +170,20 @@ class SinkSettings(Settings, frozen=True):
         return self
 
 
+class FieldOptions(Settings, frozen=True):
+    """How the paths of a pipeline's `fields` are read.
+
+    >>> FieldOptions(namespaces={"s": "urn:shop"}).language
+    'xpath'
+    """
+
+    namespaces: dict[str, str | list[str]] = Field(
+        default={}, description="Prefixes and their URIs, in addition to those of `source.profile`."
+    )
+    ignore_namespaces: bool = Field(default=False, description="Whether the paths compare only local names.")
+    language: Literal["xpath", "xpath3"] = Field(default="xpath", description="The language of the paths.")
+
+
 class PipelineSettings(Settings, frozen=True):
     """A whole pipeline: documents, subscriptions, results, and how to run it.
 
@@ -176,6 +197,12 @@ class PipelineSettings(Settings, frozen=True):
         "`table:NAME`; or the URL of a store. A stream picks up changes with its next micro-batch.",
         repr=False,  # a URL may hold a password
     )
+    fields: dict[str, str | list[str] | dict[str, str]] = Field(
+        default={},
+        description="Typed columns of the results: by name, an XPath expression for a string, or `{path, type}`. "
+        "A value that cannot be cast is null, and gives a dead letter.",
+    )
+    field_options: FieldOptions = Field(default_factory=FieldOptions, description="How the paths of `fields` are read.")
     sink: SinkSettings = Field(default_factory=lambda: SinkSettings(format="console"), description="The results.")
     prefilter: bool = Field(
         default=False,
@@ -230,6 +257,24 @@ class PipelineSettings(Settings, frozen=True):
         default={}, description="Spark configuration, if the pipeline starts the session."
     )
 
+    def typed_fields(self) -> Fields | None:
+        """The compiled `fields`, if there are any; raises `SettingsError`, which names the field."""
+        if not self.fields:
+            return None
+        if taken := [name for name in self.fields if name.lower() in _RESULT_COLUMNS]:
+            raise SettingsError(f"field {taken[0]!r}: the results have a column of this name; rename the field")
+        options, profile = self.field_options, self.source.profile
+        namespaces = {
+            **({} if profile is None else Profile.load(profile).prefixes(options.language)),
+            **options.namespaces,
+        }
+        return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
+
+    @model_validator(mode="after")
+    def _has_valid_fields(self) -> PipelineSettings:
+        self.typed_fields()
+        return self
+
     @model_validator(mode="after")
     def _suits_a_stream_or_a_single_run(self) -> PipelineSettings:
         if self.checkpoint is None and self.trigger != "available_now":
@@ -246,6 +291,7 @@ class PipelineSettings(Settings, frozen=True):
             "a sink of the format kafka, with the option topic": self.sink.format == "kafka"
             and "topic" in self.sink.options,
             "no joins_on, since the service joins": self.joins_on is None,
+            "no fields, since it writes whole documents": not self.fields,
         }
         if self.prefilter and (missing := [what for what, is_given in needs.items() if not is_given]):
             raise PydanticCustomError("prefilter", "prefilter needs {what}", {"what": "; ".join(missing)})

@@ -11,13 +11,15 @@ from dataclasses import asdict
 from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as sf
+from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
-from sardonyx.spark.pipeline.results import Owner, outcome_rows
+from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+from sardonyx.spark.schemas import field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
 __all__ = ["Sink", "kafka_record_bytes", "open_sink"]
@@ -40,6 +42,11 @@ _PARQUET_OPTIONS = {
     "parquet.block.size": str(32 * 1024 * 1024),
 }
 """By default, Parquet's writer looks at its memory only every 100 to 10,000 rows, and a result can have megabytes."""
+_MICROSECONDS = {
+    "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
+    "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
+}
+"""By default, Spark cuts a timestamp to milliseconds when it writes it as text."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -50,14 +57,15 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     if a single run finds results without `sink.overwrite`.
     """
     sink, directory, table = settings.sink, None, None
+    fields = StructType() if (typed := settings.typed_fields()) is None else field_types(typed)
     if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):
         directory = HadoopPath(spark, sink.location, sink.options)
         if sink.format == "delta":
             table = DeltaTable(spark, sink, directory)
         elif sink.by_outcome or (checkpoint is not None and sink.path is not None):
-            return _BatchDirectories(sink, checkpoint, directory)
+            return _BatchDirectories(sink, checkpoint, directory, fields)
         elif checkpoint is None:
-            return _RunFiles(sink, directory)
+            return _RunFiles(sink, directory, fields)
     if checkpoint is None:
         if table is not None and table.exists():
             if not sink.overwrite:
@@ -94,7 +102,8 @@ def _exists(directory: HadoopPath | None) -> AnalysisException:
 
 
 def _writer_options(sink: SinkSettings) -> dict[str, str]:
-    return (_PARQUET_OPTIONS if sink.format == "parquet" else {}) | sink.options
+    defaults = {"parquet": _PARQUET_OPTIONS, "json": _MICROSECONDS, "xml": _MICROSECONDS}
+    return defaults.get(sink.format, {}) | sink.options
 
 
 class Sink:
@@ -115,7 +124,7 @@ class Sink:
         """Make sure that the sink is this run's, before a batch is pinned."""
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
-        """Write the rows of a batch, which have the columns of `schemas.JOINED`."""
+        """Write the rows of a batch, which have the columns of `schemas.JOINED`, and then the fields."""
         sink = self._settings
         if sink.format == "console":
             results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
@@ -155,9 +164,9 @@ class Sink:
 class _RunFiles(Sink):
     """The files of a single run, whose names are recorded, so that a rerun deletes no others."""
 
-    def __init__(self, settings: SinkSettings, directory: HadoopPath) -> None:
+    def __init__(self, settings: SinkSettings, directory: HadoopPath, fields: StructType) -> None:
         super().__init__(settings, None)
-        self._directory = directory
+        self._directory, self._fields = directory, fields
         self._is_staged = directory.exists()
         """Earlier results then stay until the new ones are complete."""
         if self._is_staged and not settings.overwrite and directory.names():
@@ -190,6 +199,7 @@ class _RunFiles(Sink):
         names = directory.names(_STAGING if self._is_staged else None)
         written = [name for name in names if name.startswith("part-")]
         directory.write(_RUN_FILES, "".join(f"{name}\n" for name in (*self._previous, *written)))
+        store_fields(directory, self._fields)
         if not self._is_staged:
             return
         for name in ("_SUCCESS", *self._previous):
@@ -202,11 +212,14 @@ class _RunFiles(Sink):
 class _BatchDirectories(Sink):
     """Files in a directory for each batch, which a replay replaces; `results.py` has the layouts."""
 
-    def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None, directory: HadoopPath) -> None:
+    def __init__(
+        self, settings: SinkSettings, checkpoint: Checkpoint | None, directory: HadoopPath, fields: StructType
+    ) -> None:
         super().__init__(settings, checkpoint)
         self._directory = directory
         self._claimed = False
         self._owner = self._checked_owner()
+        self._fields = fields if checkpoint is None else self._with_earlier_fields(fields)
 
     @property
     def repeats_replays(self) -> bool:
@@ -239,6 +252,18 @@ class _BatchDirectories(Sink):
             raise self._refusal(f"{found.format} files", f"keep sink.format {found.format}, or use an empty directory")
         return Owner(run, self._settings.format, by_outcome)
 
+    def _with_earlier_fields(self, fields: StructType) -> StructType:
+        """The fields of all batches; raises `SettingsError` if one changes its type, since Spark cannot read both."""
+        if not self._directory.has("batch_id=*"):
+            return fields
+        known = {field.name.lower(): field for field in stored_fields(self._directory)}
+        for field in fields:
+            earlier = known.setdefault(field.name.lower(), field)
+            if earlier != field:
+                held = f"the field {earlier.name!r} of the type {earlier.dataType.simpleString()}"
+                raise self._refusal(held, "keep its spelling and type, or give the changed field a new name")
+        return StructType(list(known.values()))
+
     def _refusal(self, held: str, remedy: str) -> SettingsError:
         return SettingsError(f"the sink {self._directory} holds {held}: {remedy}")
 
@@ -248,6 +273,8 @@ class _BatchDirectories(Sink):
         if self._claimed and found == self._owner:
             return
         self._owner, self._claimed = self._checked_owner(), True
+        if self._checkpoint is not None:
+            store_fields(self._directory, self._fields)
         if found != self._owner:
             self._owner.mark(self._directory)
         elif self._checkpoint is None:
@@ -276,6 +303,8 @@ class _BatchDirectories(Sink):
         manifest = {"batch_id": batch_id, **generation, "counts": counts}
         self._directory.write(f"{_STAGING}/_manifest.json", json.dumps(manifest))
         self._directory.replace(_STAGING, f"batch_id={batch_id}")
+        if self._checkpoint is None:
+            store_fields(self._directory, self._fields)
 
 
 def kafka_record_bytes(options: Mapping[str, str]) -> tuple[int, str]:
@@ -293,8 +322,10 @@ def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
     room, message = kafka_record_bytes(options)
     error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
     ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
-    value, letter = (sf.to_json(row, {"ignoreNullFields": "true"}) for row in (sf.struct("*"), sf.struct(*ids, error)))
-    records = results.select("*", sf.coalesce("notification_id", "document_id").alias("key"), value.alias("value"))
+    as_json = {"ignoreNullFields": "true", **_MICROSECONDS}
+    value, letter = (sf.to_json(row, as_json) for row in (sf.struct("*"), sf.struct(*ids, error)))
+    key = sf.coalesce("notification_id", "document_id")
+    records = results.select("document_id", "subscription_id", key.alias("key"), value.alias("value"))
     size = sf.coalesce(sf.octet_length("key"), sf.lit(0)) + sf.octet_length("value")
     fits = size <= room
     return records.select(

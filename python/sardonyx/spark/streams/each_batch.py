@@ -13,6 +13,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
+from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.generations import clean, pin, pinned_arrival, unpin
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
@@ -57,6 +58,7 @@ def match_each_batch(
     joins_on: JoinsOn | None = None,
     arrival: str | Column | datetime | None = None,
     allow_empty_subscriptions: bool = False,
+    fields: GivenFields = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -71,8 +73,8 @@ def match_each_batch(
 
     `write_joined(joined, batch_id)` gets the rows of joins, if there are any. The join state is kept below
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
-    began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters are those of
-    `matcher` and `Matcher`.
+    began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
+    `fields`, are those of `matcher` and `Matcher`.
 
     If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
     active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, subscriptions
@@ -108,6 +110,7 @@ def match_each_batch(
         arrival=arrival,
         allow_empty_subscriptions=allow_empty_subscriptions,
         has_own_reader=True,
+        fields=given_fields(fields),
     )
     each.checkpoint.mark_new()
     return each
@@ -136,6 +139,7 @@ class EachBatch:
         arrival: str | Column | datetime | None = None,
         allow_empty_subscriptions: bool = False,
         has_own_reader: bool = False,
+        fields: Fields | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -154,6 +158,7 @@ class EachBatch:
         self._handle = handle
         self._columns = columns
         self._arrival = arrival
+        self._fields = fields
         self._limits = limits
         self._rule = chosen_rule(notification_ids)
         self._joins: BatchJoins | BucketJoins | None = None
@@ -216,7 +221,8 @@ class EachBatch:
             payload, document_id, stream, _ = self._columns
             pinned = sf.col(_PINNED)
             arrival = pinned if self._arrival is None else sf.coalesce(as_timestamp(self._arrival), pinned)
-            column = matcher._column(payload, document_id, stream, arrival, self._profile)  # type: ignore[arg-type]
+            given = (payload, document_id, stream, arrival)
+            column = matcher._column(*given, self._profile, self._fields)  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]
 

@@ -1,0 +1,98 @@
+"""The typed columns of a pipeline, in each sink and layout."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import pytest
+
+pytest.importorskip("pyspark")
+from spark_support import drop
+
+from sardonyx.errors import SettingsError
+from sardonyx.spark import PipelineSettings, read_results, run_pipeline
+from sardonyx.spark.pipeline.writing import _as_messages
+from sardonyx.spark.portability import to_arrow
+
+FIELDS = {
+    "the.value": "/s:order/s:name",
+    "total": {"path": "/s:order/@total", "type": "decimal(12,2)"},
+    "sent": ["/s:order/@sent", "timestamp"],
+    "days": ["//s:day", "array<date>"],
+}
+ORDER = """<order xmlns="urn:shop" total="{}" sent="2026-05-01T12:00:00.123456Z">
+<name>Zoë</name><day>0001-01-01</day></order>"""
+SENT = datetime(2026, 5, 1, 12, 0, 0, 123456, UTC)
+
+
+def settings(folder, sink=None, **more) -> PipelineSettings:
+    base = {"source": str(folder / "in"), "subscriptions": str(folder / "s.jsonl"), "fields": FIELDS}
+    options = {"namespaces": {"s": "urn:shop"}}
+    return PipelineSettings(**base | more, field_options=options, sink={"path": str(folder / "out"), **(sink or {})})
+
+
+def stored(spark, folder, *columns) -> list[tuple]:
+    rows = read_results(spark, folder / "out").select("document_id", "subscription_id", "error.kind", *columns)
+    return sorted((tuple(row.values()) for row in to_arrow(rows).to_pylist()), key=lambda row: str(row[:3]))
+
+
+@pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])
+def test_values_keep_their_types_and_failed_casts_are_reported(spark, tmp_path, sink):
+    for name, text in {"good": ORDER.format("9.5"), "odd": ORDER.format("plenty"), "torn": "<order"}.items():
+        drop(tmp_path / "in", name, text)
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    reports = []
+    run_pipeline(settings(tmp_path, sink), reports.append, spark)
+    others = ("Zoë", SENT, [date(1, 1, 1)])
+    assert stored(spark, tmp_path, "total", "`the.value`", "sent", "days") == [
+        ("good", "all", None, Decimal("9.50"), *others),
+        ("odd", "all", None, None, *others),
+        ("odd", None, "cast", None, *others),
+        ("torn", None, "not_well_formed", None, None, None, None),
+    ]
+    assert reports[0].counts["field_errors"] == 1
+
+
+def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_path):
+    join = {"id": "j", "language": "xscl", "query": "//b->x"}
+    drop(tmp_path, "s.jsonl", f'{{"id": "all", "query": "/*"}}\n{json.dumps(join)}\n')
+
+    def run(name, fields):
+        drop(tmp_path / "in", name, f"<{name} n='7'/>")
+        run_pipeline(settings(tmp_path, fields=fields, checkpoint=str(tmp_path / "state")), spark=spark)
+
+    run("a", {"name": "name(/*)"})
+    run("b", {"n": ["/*/@n", "int"]})
+    assert stored(spark, tmp_path, "name", "n") == [
+        ("a", "all", None, "a", None),
+        ("b", "all", None, None, 7),
+        ("b", "j", None, None, None),
+    ]
+    with pytest.raises(SettingsError, match="holds the field 'n' of the type int"):
+        run("c", {"n": "/*/@n"})
+
+
+def test_fields_are_in_the_value_of_a_kafka_record(spark):
+    row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, 'mine' key, 7 value"
+    (record,) = _as_messages(spark.sql(row), {}).collect()
+    assert (record.key, json.loads(record.value)["key"], json.loads(record.value)["value"]) == ("n", "mine", 7)
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({"Result": "/a"}, "field 'Result': the results have a column of this name"),
+        ({"a": "/x:a"}, "field 'a': .*prefix"),
+        ({"a": ["/a", "money"]}, "field 'a': 'money' is no type"),
+    ],
+)
+def test_a_wrong_field_is_refused_before_spark_starts(tmp_path, fields, message):
+    with pytest.raises(SettingsError, match=message):
+        settings(tmp_path, fields=fields)
+
+
+def test_paths_use_the_prefixes_of_the_profile(tmp_path):
+    given = settings(tmp_path, source={"path": "in", "profile": "voevent"}, fields={"role": "/voe:VOEvent/@role"})
+    assert given.typed_fields().names == ("role",)
