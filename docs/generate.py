@@ -115,9 +115,12 @@ def settings_schema() -> str:
 def pipeline_settings() -> Iterator[str]:
     """The settings of pipelines and of sites."""
     from sardonyx.spark import PipelineSettings, SinkSettings, SourceSettings
+    from sardonyx.spark.pipeline.settings import FieldOptions
 
     yield "## Pipelines\n\nOf `sardonyx run --config FILE` and `sardonyx.spark.PipelineSettings`.\n"
-    yield from tables((PipelineSettings, ""), (SourceSettings, "source."), (SinkSettings, "sink."))
+    yield from tables(
+        (PipelineSettings, ""), (SourceSettings, "source."), (SinkSettings, "sink."), (FieldOptions, "field_options.")
+    )
     from sardonyx.routing.kafka import SiteSettings
 
     yield "## Sites\n\nOf the files for `sardonyx route`; [Several sites](../guides/routing.md) has an example.\n"

@@ -63,10 +63,11 @@ def run_until(folder, step):
 def test_the_kafka_writer_replaces_write(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("notifications")
-    first, followed, _, to_kafka = blocks("spark-streams.md", "python", servers)
-    # The last line of the second example reads the files of its own `write`.
+    (followed,) = blocks("spark-following.md", "python", servers)
+    (to_kafka,) = blocks("spark-exactly-once.md", "python", servers)
+    # The last line of the example reads the files of its own `write`.
     stream = followed[: followed.rindex("print(")].replace("\neach = ", f"\n{to_kafka}\neach = ")
-    assert start(tmp_path, "-c", first + stream).wait() == 0, (tmp_path / "errors").read_text()[-3000:]
+    assert start(tmp_path, "-c", stream).wait() == 0, (tmp_path / "errors").read_text()[-3000:]
     (record,) = admin.read("notifications")
     row = json.loads(record.value())
     assert (Path(row["path"]).name, row["subscription_id"]) == ("o4.xml", "1")
@@ -76,7 +77,7 @@ def test_the_kafka_writer_replaces_write(servers, tmp_path):
 def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("alerts")
-    whole, source, *_ = map(yaml.safe_load, blocks("spark-operations.md", "yaml", servers))
+    whole, source = map(yaml.safe_load, blocks("spark-pipelines.md", "yaml", servers))
     (tmp_path / "pipeline.yaml").write_text(yaml.safe_dump(whole | source))
     (tmp_path / "subscriptions.yaml").write_text("- {id: big, query: '/order[@total > 100]'}\n")
 
@@ -93,7 +94,7 @@ def test_the_kafka_source_replaces_the_folder(servers, tmp_path):
 def test_the_prefilter(servers, tmp_path):
     admin = Administrator(servers)
     admin.create("all-alerts", "wanted")
-    (pipeline,) = blocks("spark-streams.md", "yaml", servers)
+    (pipeline,) = blocks("spark-prefilter.md", "yaml", servers)
 
     def step():
         each = (alert(f"{kind}-{uuid.uuid4().hex}", "", severity=kind) for kind in ("Minor", "Severe"))

@@ -35,7 +35,7 @@ print(spark.read.parquet("matched").count(), spark.read.parquet("out").where("er
 """
 
 
-@pytest.mark.parametrize("page", ["spark.md", "spark-streams.md"])
+@pytest.mark.parametrize("page", ["spark.md", "spark-following.md"])
 def test_the_manual_advises_the_options_of_pipelines(repository, page):
     (advised,) = re.findall("^PARQUET = (.*)$", (repository / "docs" / "guides" / page).read_text(), re.MULTILINE)
     assert advised == repr(_PARQUET_OPTIONS).replace("'", '"')
