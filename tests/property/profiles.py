@@ -40,3 +40,8 @@ def rounds(quick: int, soak: int) -> pytest.MarkDecorator:
     return pytest.mark.parametrize(
         "count", [quick, pytest.param(soak, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])]
     )
+
+
+def shortened(count: int) -> pytest.MarkDecorator:
+    """`rounds` for a long run whose `count` follows the profile: a third in `make test`, and all in `make soak`."""
+    return rounds(count // 3 if PROFILE is PROFILES["ci"] else count, count)

@@ -16,7 +16,7 @@ from sardonyx.spark.joins.buckets import segments, task
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES, BatchLog
 from sardonyx.spark.joins.buckets.results import hot_key_warning
 from sardonyx.system.storage import LocalFolder
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
 from tests.support.drivers.join_buckets import Cluster, Oracle
 from tests.support.generators.joins import scenario
@@ -81,9 +81,10 @@ def test_mixed_tables(tmp_path, monkeypatch, buckets):
         assert both.publish(table, as_table=True).total() > 1000
 
 
-def test_random_queries(tmp_path):
+@shortened(PAIRS // 200)
+def test_random_queries(tmp_path, count):
     compared = 0
-    for seed in range(SEED, SEED + PAIRS // 200):
+    for seed in range(SEED, SEED + count):
         made = scenario(seed)
         both = Both(tmp_path / str(seed), settings=join_runs.settings(made.lateness_us).joins, buckets=2 + seed % 4)
         active = {}
@@ -102,7 +103,7 @@ def test_random_queries(tmp_path):
                 if not Broker().register_many(list((changed := active | {new.subscription_id: new}).values())).refused:
                     active = changed
             both.change(list(active.values()))
-    assert compared > PAIRS // 100
+    assert compared > 2 * count
 
 
 def test_only_partners_are_loaded(tmp_path):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from sardonyx import Broker, Document, errors
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
 from tests.support.generators.joins import Scenario, reduced, scenario
 from tests.support.oracles.joins import TooManyError
@@ -96,12 +96,13 @@ def test_material() -> None:
 
 
 @pytest.mark.parametrize("way", [pytest.param(way, marks=[pytest.mark.slow] if any(WAYS[way]) else []) for way in WAYS])
-def test_agrees_with_definition(way: str, tmp_path: Path) -> None:
+@shortened(SCENARIOS)
+def test_agrees_with_definition(way: str, tmp_path: Path, count: int) -> None:
     """The same notifications with every call, the same late documents and repetitions, and the same results."""
     restarted, shuffled = WAYS[way]
     restart = tmp_path / "state" if restarted else None
     failures = []
-    for seed in range(SEED + list(WAYS).index(way), SEED + SCENARIOS, len(WAYS)):
+    for seed in range(SEED + list(WAYS).index(way), SEED + count, len(WAYS)):
         entry = _expected(seed)
         if entry is None:
             continue

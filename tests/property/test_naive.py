@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.property.comparison import compare
-from tests.property.profiles import PAIRS, SEED, property_settings
+from tests.property.profiles import PAIRS, SEED, property_settings, shortened
 from tests.support.generators import documents, strategies
 from tests.support.generators.documents import Document
 from tests.support.generators.expressions import Expressions
@@ -21,12 +21,13 @@ def test_small_examples(document: Document, expressions: list[Expression]) -> No
     assert compare(document, expressions).failures == []
 
 
-def test_many_pairs() -> None:
-    """Seeded documents and expressions, at least `SARDONYX_TEST_PAIRS` of them compared."""
+@shortened(PAIRS)
+def test_many_pairs(count: int) -> None:
+    """Seeded documents and expressions, at least `count` pairs of them compared."""
     pairs = judged = 0
     seed = SEED
     failures: list[str] = []
-    while pairs < PAIRS and len(failures) < 5:
+    while pairs < count and len(failures) < 5:
         pick = RandomPick(seed)
         document = documents.generate(pick)
         generator = Expressions(pick)

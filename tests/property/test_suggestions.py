@@ -6,7 +6,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from sardonyx import Broker
-from tests.property.profiles import PROFILE, SEED
+from tests.property.profiles import PROFILE, SEED, shortened
 from tests.support.generators.pick import RandomPick
 
 COMPARED = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
@@ -45,10 +45,11 @@ def holds(sign: str, value: str, constant: str) -> bool:
     return bool(COMPARED[sign](moment(value), moment(constant)))
 
 
-def test_suggestions_compare_dates() -> None:
+@shortened(PROFILE.populations * 60)
+def test_suggestions_compare_dates(count: int) -> None:
     counts: Counter[str] = Counter()
     pick = RandomPick(SEED + 95_000)
-    for _ in range(PROFILE.populations * 60):
+    for _ in range(count):
         form = pick.of(FORMS)
         values = [pick.of(DAYS) + pick.of(form) for _ in range(pick.of((1, 2, 3)))]
         if pick.chance(20):

@@ -18,7 +18,7 @@ import pytest
 
 pytest.importorskip("pyspark")
 from join_support import Driver, apply, batches_of, documents_of, expected
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
 from tests.support.generators.joins import Scenario, scenario
 from tests.support.oracles.join_queries import Message
@@ -30,8 +30,6 @@ from sardonyx.settings import JoinSettings
 from sardonyx.spark.joins import state as join_state
 from sardonyx.spark.joins.state import JoinEngine
 from sardonyx.system import durable
-
-SCENARIOS = PAIRS // 400
 
 
 @pytest.fixture(autouse=True)
@@ -65,9 +63,10 @@ def play(made: Scenario, driver: Driver, restarts: float) -> join_runs.Outcome:
     return outcome
 
 
-def test_random_scenarios_with_restarts_are_as_defined(tmp_path, monkeypatch):
+@shortened(PAIRS // 400)
+def test_random_scenarios_with_restarts_are_as_defined(tmp_path, monkeypatch, count):
     compared = 0
-    for seed in range(SEED, SEED + SCENARIOS):
+    for seed in range(SEED, SEED + count):
         made = replace(scenario(seed), together=True)
         try:
             told = expected(made)
@@ -77,7 +76,7 @@ def test_random_scenarios_with_restarts_are_as_defined(tmp_path, monkeypatch):
         assert told.difference(found) is None, f"{made}\n=> {told.difference(found)}"
         assert len(set(found.ids)) == len(found.ids)
         compared += len(found.ids)
-    assert compared > SCENARIOS
+    assert compared > count
 
 
 class CrashError(Exception):

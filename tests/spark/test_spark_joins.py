@@ -15,7 +15,7 @@ import pytest
 pytest.importorskip("pyspark")
 from join_support import Told, apply, batches_of, documents_of, expected, merged
 from pyspark.sql import functions as sf
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
 from tests.support.generators.joins import Action, Scenario, scenario
 
@@ -34,14 +34,15 @@ COLUMNS = {name: name for name in ("payload", "document_id", "stream", "timestam
 
 
 @cache
-def _scenarios() -> tuple[Scenario, join_runs.Outcome]:
-    made = merged([scenario(seed, 1_000_000) for seed in range(SEED, SEED + SCENARIOS)], LATENESS_US)
+def _scenarios(count: int) -> tuple[Scenario, join_runs.Outcome]:
+    made = merged([scenario(seed, 1_000_000) for seed in range(SEED, SEED + count)], LATENESS_US)
     return made, expected(made, MOST)
 
 
-def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, tmp_path, monkeypatch):
-    made, told = _scenarios()
-    assert SCENARIOS < 60 or min(sum(map(len, told.late)), sum(told.repetitions), len(told.told)) > 5
+@shortened(SCENARIOS)
+def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, tmp_path, monkeypatch, count):
+    made, told = _scenarios(count)
+    assert count < 60 or min(sum(map(len, told.late)), sum(told.repetitions), len(told.told)) > 5
     monkeypatch.setattr(join_state, "SNAPSHOT_BATCHES", 2)
     batches = batches_of(made)
     source, store, checkpoint = (tmp_path / name for name in ("in", "store", "checkpoint"))
@@ -95,9 +96,10 @@ def test_random_scenarios_in_a_stream_that_is_begun_again_are_as_defined(spark, 
 
 
 @pytest.mark.parametrize("joins_on", ["driver", "executors"])
-def test_random_scenarios_over_a_dataframe_are_as_defined(spark, monkeypatch, joins_on):
+@shortened(SCENARIOS)
+def test_random_scenarios_over_a_dataframe_are_as_defined(spark, monkeypatch, joins_on, count):
     """All documents in any order, in many chunks: nothing is late, and what is registered at the end always was."""
-    made, _ = _scenarios()
+    made, _ = _scenarios(count)
     before = [action for action in made.actions if not action.messages]
     told = expected(
         dataclasses.replace(made, actions=(*before, Action("publish", messages=tuple(made.messages)))), MOST

@@ -20,7 +20,7 @@ from sardonyx.relational.joins.statements import Sharing, conjunctive_query
 from sardonyx.relational.joins.templates import JoinGraph
 from sardonyx.settings import JoinSettings
 from sardonyx.workloads import load
-from tests.property.profiles import PAIRS, SEED
+from tests.property.profiles import PAIRS, SEED, shortened
 
 SHARINGS: tuple[Sharing, ...] = ("none", "templates", "views")
 Binding = tuple[int, int, int, int]
@@ -211,8 +211,13 @@ def witnesses(draw: random.Random, parents: list[int], documents: int) -> tuple[
     return tables(bindings, values)
 
 
-@pytest.mark.parametrize("seed", range(SEED, SEED + PAIRS // 100))
-def test_random_populations(seed: int) -> None:
+@shortened(PAIRS // 100)
+def test_random_populations(count: int) -> None:
+    for seed in range(SEED, SEED + count):
+        compare_with_the_loop(seed)
+
+
+def compare_with_the_loop(seed: int) -> None:
     draw = random.Random(seed)
     queries, parents = population(draw)
     references = [JoinReference(queries, sharing=sharing) for sharing in SHARINGS]
@@ -224,8 +229,8 @@ def test_random_populations(seed: int) -> None:
         tables = witnesses(draw, parents, 3)
         expected = loop.publish(documents, *tables)
         for reference in references:
-            assert reference.publish(documents, *tables) == expected
-    assert len({reference.template_count for reference in references}) == 1
+            assert reference.publish(documents, *tables) == expected, seed
+    assert len({reference.template_count for reference in references}) == 1, seed
 
 
 def test_random_populations_match_somewhere() -> None:
