@@ -14,6 +14,7 @@ import pyarrow as pa
 from sardonyx import Broker, BrokerSettings, Document
 from sardonyx.errors import CostLimitError
 from tests.hostile.cases import CASES, PLAIN, Case
+from tests.support import forking
 
 _MIB = 1 << 10
 """Of the unit in which the system counts memory."""
@@ -36,10 +37,11 @@ class Cost:
 def measure(name: str) -> Cost:
     """The cost of a case's document in a new process."""
     command = [sys.executable, "-m", "tests.hostile.measure", name]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise RuntimeError(f"{name} ended with {done.returncode}: {done.stderr[-2_000:]}")
-    return Cost(**json.loads(done.stdout))
+    with forking.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        output, errors = process.communicate()
+    if process.returncode != 0:
+        raise RuntimeError(f"{name} ended with {process.returncode}: {errors[-2_000:]}")
+    return Cost(**json.loads(output))
 
 
 def _broker(case: Case) -> Broker:

@@ -1,4 +1,4 @@
-"""One Kafka for all tests here, started when the first test needs it."""
+"""One Kafka for all tests here, started when the first test needs it, and stopped when tests elsewhere begin."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.slow)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, kafka.Line]]:
     """The administrator's `bootstrap.servers`, and a second way to the same Kafka that can be cut."""
     os.environ["FAR_PASSWORD"] = "s3cret"
@@ -29,7 +29,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, kaf
         yield found
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def bystander(cluster: tuple[str, kafka.Line]) -> Bystander:
     return Bystander(Administrator(cluster[0]))
 

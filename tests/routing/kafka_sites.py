@@ -153,12 +153,14 @@ class Sites:
             for thread in threads:
                 thread.join()
 
-    def start(self, site: str, *options: str, program: str | None = None) -> subprocess.Popen[bytes]:
+    def start(
+        self, site: str, *options: str, program: str | None = None, constants: Mapping[str, object] | None = None
+    ) -> subprocess.Popen[bytes]:
         """A worker as a process of its own; `program` runs instead of the command line."""
-        command = ["-m", "sardonyx", "route", "run"] if program is None else ["-c", program]
+        command = [sys.executable, "-c", program] if program else forking.command("route", "run", constants=constants)
         with open(self.folder / "errors", "ab") as errors:
             process = (subprocess if "--spark" in options else forking).Popen(
-                [sys.executable, *command, str(self.files[site]), *options],
+                [*command, str(self.files[site]), *options],
                 stdout=errors, stderr=errors, env={**FAST_JAVA, **os.environ}, start_new_session=True,
             )  # fmt: skip
         STARTED.append(process)

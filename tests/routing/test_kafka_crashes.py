@@ -174,7 +174,7 @@ def test_a_worker_stops_while_its_kafka_is_away(cluster: tuple[str, kafka.Line],
     file["clusters"][file["site"]]["bootstrap.servers"] = line.settings["bootstrap.servers"]
     sites.files["a"].write_text(yaml.safe_dump(file))
     with line.open():
-        process = sites.start("a")
+        process = sites.start("a", constants={"sardonyx.cli.route._END_SECONDS": 1})
         sites.publish("a", [Document("1", b"<a/>")])
         until(lambda: sites.heard("a") == [("1", "all")], "a worker that has begun")
     until(lambda: "FAIL" in sites.errors(), "a word that Kafka is away")

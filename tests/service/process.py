@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,13 +18,20 @@ from tests.support import forking
 class Process:
     """A running service. Only a `fresh` one imports everything itself, so that its memory can be measured."""
 
-    def __init__(self, folder: Path, *options: str, fresh: bool = False, **settings: Any) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        *options: str,
+        fresh: bool = False,
+        constants: dict[str, object] | None = None,
+        **settings: Any,
+    ) -> None:
         folder.mkdir(exist_ok=True)
         config = folder / "service.yaml"
         given = {"data": str(folder / "data"), "port": 0, "allowed_networks": ["127.0.0.0/8"], **settings}
         config.write_text(yaml.safe_dump(given))
         self._errors = open(folder / "errors", "ab")  # noqa: SIM115  closed by `end`
-        command = [sys.executable, "-m", "sardonyx", "serve", "--config", str(config), *options]
+        command = forking.command("serve", "--config", str(config), *options, constants=constants)
         self.process = (subprocess if fresh else forking).Popen(
             command, stdout=subprocess.PIPE, stderr=self._errors, text=True, env={**os.environ, "PYTHONUNBUFFERED": "1"}
         )

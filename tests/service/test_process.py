@@ -46,7 +46,8 @@ def test_it_stops_while_the_database_does_not_answer(tmp_path: Path, server: str
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"http://127.0.0.1:{silent.getsockname()[1]}/"
         streams = {"news": {"sources": [{"feed": address}]}}
-        with serving(tmp_path, store=database, streams=streams) as process:
+        sooner = {"sardonyx.service.operations.server._END_SECONDS": 1}
+        with serving(tmp_path, constants=sooner, store=database, streams=streams) as process:
 
             def put(path: str, **content: Any) -> None:
                 requests.put(f"{process.url}/v1/{path}", headers=process.headers, **content).raise_for_status()

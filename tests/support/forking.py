@@ -19,6 +19,7 @@ import sys
 import threading
 import time
 import types
+from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -45,21 +46,30 @@ class Popen(subprocess.Popen):
     Of its options, the three streams, `text`, `cwd`, `env` and `start_new_session` apply.
     """
 
-    def __init__(self, command: list[Any], **options: Any) -> None:
-        assert command[0] == sys.executable and command[1] in ("-m", "-c"), command
+    def __init__(self, words: list[Any], **options: Any) -> None:
+        assert words[0] == sys.executable and words[1] in ("-m", "-c"), words
         self._request = {
-            "arguments": [os.fspath(each) for each in command[1:]],
+            "arguments": [os.fspath(each) for each in words[1:]],
             "folder": os.path.abspath(options.get("cwd") or "."),
             "environment": dict(options.get("env") or os.environ),
             "has_session": options.get("start_new_session", False),
         }
-        super().__init__(command, **options)
+        super().__init__(words, **options)
 
     def _execute_child(self, *arguments: Any) -> None:
         pipes = arguments[10:16]  # for each stream, the end to read from and the end to write to
         streams = [number if end == -1 else end for number, end in enumerate((pipes[0], pipes[3], pipes[5]))]
         self.pid, self._child_created = _fork(self._request, streams), True
         self._close_pipe_fds(*pipes)
+
+
+def command(*arguments: str, constants: Mapping[str, object] | None = None) -> list[str]:
+    """The command line of `sardonyx`. `constants`, by dotted name, get other values first, such as shorter waits."""
+    if not constants:
+        return [sys.executable, "-m", "sardonyx", *arguments]
+    patches = [f"patch({name!r}, {value!r}).start()" for name, value in constants.items()]
+    program = "; ".join(["from unittest.mock import patch; from sardonyx.cli import main", *patches, "main()"])
+    return [sys.executable, "-c", program, *arguments]
 
 
 def _fork(request: dict[str, Any], streams: list[int]) -> int:

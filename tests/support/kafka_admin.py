@@ -44,7 +44,7 @@ def until(holds: Callable[[], bool], what: str, patience_s: float = PATIENCE_S) 
     while not holds():
         waited = time.monotonic() - began
         assert waited < patience_s, f"not in {patience_s} s: {what}"
-        time.sleep(0.01 if waited < 5 else 0.2)
+        time.sleep(min(0.2, 0.01 + waited / 5))  # most conditions start a client of Kafka each time
 
 
 def _results(futures: Mapping[Any, Future[Any]]) -> list[Any]:

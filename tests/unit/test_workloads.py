@@ -28,6 +28,7 @@ from sardonyx.workloads import (
     transformations,
 )
 from sardonyx.workloads.files import DocumentsAs, SubscriptionsAs, write
+from tests.support import forking
 from tests.support.shared_data import DATA, needs_data
 
 pytestmark = pytest.mark.slow
@@ -402,9 +403,8 @@ class TestSets:
             f"w = load({name!r}, documents=30, subscriptions=300, seed=5)\n"
             "print(hashlib.sha256(b'\\n'.join(w.documents) + '\\n'.join(w.subscriptions).encode()).hexdigest())"
         )
-        there = subprocess.run(
-            [sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60,
-        ).stdout.strip()  # fmt: skip
+        with forking.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as process:
+            there = process.communicate(timeout=60)[0].strip()
         workload = load(name, documents=30, subscriptions=300, seed=5)
         for _ in range(2):
             text = b"\n".join(workload.documents) + "\n".join(workload.subscriptions).encode()
