@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
 import socket
 import subprocess
 import sys
@@ -53,9 +52,7 @@ def running(folder: Path, patience_s: float = 200) -> Iterator[str]:
     variables = {"SPARK_HOME": str(Path(pyspark.__file__).parent), "SPARK_LOCAL_IP": "127.0.0.1"}
     variables["PYSPARK_PYTHON"] = sys.executable
     with log.open("w") as output:
-        server = subprocess.Popen(
-            command, cwd=folder, env=os.environ | variables, stdout=output, stderr=output, start_new_session=True
-        )
+        server = subprocess.Popen(command, cwd=folder, env=os.environ | variables, stdout=output, stderr=output)
     try:
         deadline = time.monotonic() + patience_s
         while not _listens(port):
@@ -64,8 +61,7 @@ def running(folder: Path, patience_s: float = 200) -> Iterator[str]:
             time.sleep(0.1)
         yield f"sc://127.0.0.1:{port}"
     finally:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(server.pid, signal.SIGKILL)
+        server.kill()
         server.wait()
 
 
