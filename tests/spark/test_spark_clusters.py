@@ -27,9 +27,8 @@ documents = spark.range(0, 40, 1, 4).selectExpr("id", "if(id % 10 = 9, '<a', con
 double = Subscription("double", "for $a in /a where $a > 37 return <r>{2 * $a}</r>", "xquery")
 follows = Subscription("follows", "//a->x[text()->v] JOIN{v = w, INF} //a->y[text()->w]", "xscl")
 small, large = matcher([("small", "/a < 5")]), matcher([("large", "/a >= 35"), double])
-matched = documents.select(
-    "*", small("payload", document_id="id").alias("small"), large("payload", document_id="id").alias("large")
-)
+typed = small("payload", document_id="id", fields={"a": ("/a", "decimal(4,1)")})
+matched = documents.select("*", typed.alias("small"), large("payload", document_id="id").alias("large"))
 small.register("small")
 if sys.argv[1] == "connect":
     here = os.getcwd()
@@ -63,7 +62,7 @@ if sys.argv[1] == "connect":
 print(json.dumps({
     "has_jvm": hasattr(pyspark, "SparkContext"),
     "sql": spark.sql("SELECT small('<a>1</a>', 1).notifications.subscription_id").first()[0],
-    "small": [row.id for row in notification_rows(matched, "small").orderBy("id").collect()],
+    "small": [[row.id, str(row.a)] for row in notification_rows(matched, "small").orderBy("id").collect()],
     "large": [[row.id, row.result] for row in notification_rows(matched, "large").orderBy("id", "result").collect()],
     "joined": join(documents.selectExpr("id", "replace(payload, '3', '2') AS payload"), [follows],
                    payload="payload", document_id="id").where("error IS NULL").count(),
@@ -78,7 +77,7 @@ spark.stop()
 CLASSIC_ONLY = """
 import pkgutil, importlib, pytest
 import sardonyx.spark
-from sardonyx import SettingsError
+from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, local_session, run_pipeline, skipped_files
 from sardonyx.spark.sites.runner import SparkRunner
 
@@ -121,7 +120,7 @@ def answers(done):
     said = {}
     for line in done.stdout.splitlines():
         said |= json.loads(line) if line.startswith("{") else {}
-    assert said["small"] == [0, 1, 2, 3, 4]
+    assert said["small"] == [[number, f"{number}.0"] for number in range(5)]
     assert said["large"] == [[35, None], [36, None], [37, None], [38, None], [38, "<r>76</r>"]]
     # With every 3 a 2, these are equal: 2 and 3, 12 and 13, and 22, 23, 32 and 33 and others; each pair in both orders.
     texts = [str(number).replace("3", "2") for number in range(40) if number % 10 != 9]
