@@ -7,7 +7,7 @@
 
 use super::columns::{Comparand, Value};
 use super::compiler::Compiled;
-use super::labels::{Labels, bindings_text};
+use super::labels::{Labels, NONE as NO_PREFIXES};
 use super::segment::Segment;
 use crate::pattern::{all_own_slots, constant_class, depends_on_constants};
 use crate::population::CapacityError;
@@ -140,15 +140,15 @@ impl SegmentBuilder {
         let mut builder = QueryBuilder { cells: cells.to_vec(), constants: constants.to_vec() };
         let compiled = Compiled::new(&mut builder, root, &self.symbols);
         let form = self.form(&compiled.builder.cells, root, compiled.normal.root);
-        self.insert_form(id, stream, &[], form, compiled.constants().iter().map(Constant::as_ref))
+        self.insert_form(id, stream, NO_PREFIXES, form, compiled.constants().iter().map(Constant::as_ref))
     }
 
-    /// Adds a subscription of a known form, written with these prefixes.
+    /// Adds a subscription of a known form, written with the prefixes of this number.
     pub(super) fn insert_form<'c>(
         &mut self,
         id: &str,
         stream: Option<&str>,
-        namespaces: &[(&str, &str)],
+        prefixes: u32,
         form: Form,
         constants: impl Iterator<Item = ConstantRef<'c>>,
     ) -> Result<(), CapacityError> {
@@ -162,7 +162,6 @@ impl SegmentBuilder {
         let row = self.row(signature, &values);
         self.scratch = values;
         let stream = self.streams.number(stream);
-        let prefixes = self.prefixes.number(bindings_text(namespaces).as_deref());
         self.subscription(id, stream, prefixes, row);
         self.check_capacity()
     }

@@ -2,6 +2,7 @@
 
 use super::builder::{Form, SegmentBuilder};
 use super::compiler::{Compiler, Dialect};
+use super::labels::bindings_text;
 use super::templates::{TemplateId, Templates};
 use crate::population::CapacityError;
 use crate::population::work_in_background;
@@ -120,12 +121,17 @@ struct Collector {
 impl Collector {
     fn collect(&mut self, chunk: &Chunk<'_>) -> Result<(), CapacityError> {
         let (mut cells, mut constants, mut literals) = (0, 0, 0);
+        let (mut namespaces, mut prefixes) = (None, 0);
         for row in &chunk.rows {
+            // Neighbours mostly borrow one map of namespaces.
+            if namespaces.replace(row.namespaces).is_none_or(|last| !std::ptr::eq(last, row.namespaces)) {
+                prefixes = self.builder.prefixes.number(bindings_text(row.namespaces).as_deref());
+            }
             match row.shape {
                 Shape::Parsed((source, root), cells_end, constants_end, template) => {
                     let form = self.builder.form(&chunk.cells[cells..cells_end], source, root);
                     let own = chunk.constants[constants..constants_end].iter().map(Constant::as_ref);
-                    self.builder.insert_form(row.id, row.stream, row.namespaces, form, own)?;
+                    self.builder.insert_form(row.id, row.stream, prefixes, form, own)?;
                     // Templates are numbered in the order in which they are met.
                     self.forms.extend(template.map(|_| form));
                     (cells, constants) = (cells_end, constants_end);
@@ -133,7 +139,7 @@ impl Collector {
                 Shape::Known(template, end) => {
                     let own = chunk.literals[literals..end].iter().copied();
                     let form = self.forms[template as usize];
-                    self.builder.insert_form(row.id, row.stream, row.namespaces, form, own)?;
+                    self.builder.insert_form(row.id, row.stream, prefixes, form, own)?;
                     literals = end;
                 }
             }

@@ -4,7 +4,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 /// The number of no text.
-const NONE: u32 = 0;
+pub(super) const NONE: u32 = 0;
 
 /// Stands between prefixes and namespaces: no XML has it.
 const BETWEEN: char = '\u{3}';

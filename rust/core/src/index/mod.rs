@@ -67,6 +67,7 @@ impl population::Segment for Segment {
 
     fn merge(parts: &[SnapshotSegment<Segment>]) -> Result<Segment, CapacityError> {
         let mut builder = SegmentBuilder::default();
+        builder.reserve(parts.iter().map(|part| part.live_count() as usize).sum());
         for part in parts {
             builder.insert_segment(&part.segment, |subscription| !part.removed.contains(subscription))?;
         }

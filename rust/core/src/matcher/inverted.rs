@@ -197,8 +197,8 @@ impl Inverted {
         snapshot.segments.iter().map(|part| Shared::of(&mut pool, &part.segment).targets.clone()).collect()
     }
 
-    /// What prepares caches for a segment that nobody has matched with yet: it matches some of the last documents, until
-    /// `at_most` is over. Without that, the first matches with a large segment take many times as long.
+    /// What prepares caches for a segment that nobody has matched with yet: it matches one of the last documents, and more
+    /// until `at_most` is over. Without that, the first matches with a segment take many times as long.
     pub fn preparation(&self) -> impl Fn(&Arc<Segment>, Duration) + Send + Sync + use<> {
         let (pool, settings) = (self.pool.clone(), self.settings);
         pool.recent.get_or_init(Recent::default);
@@ -210,8 +210,11 @@ impl Inverted {
             }
             let patterns = Shared::of(&mut pool.lock(), segment).patterns.clone();
             let mut part = SegmentCaches::new(patterns, &settings);
-            for document in documents.iter().take_while(|_| began.elapsed() < at_most) {
+            for document in documents.iter().rev() {
                 part.decide(segment, document, &mut Budget::new(PREPARATION_COST, 1));
+                if began.elapsed() >= at_most {
+                    break;
+                }
             }
             let mut segments = pool.lock();
             Shared::of(&mut segments, segment).idle.push(part);

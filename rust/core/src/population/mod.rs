@@ -11,6 +11,7 @@
 
 mod merging;
 mod priority;
+mod replaced;
 mod snapshot;
 
 pub use snapshot::{Generation, Removed, Snapshot, SnapshotSegment};
@@ -90,9 +91,6 @@ impl<S> Default for Shared<S> {
 
 /// What is done with a new segment before matches see it, for about so long at most.
 struct Preparation<S>(OnceLock<Box<Prepare<S>>>);
-
-/// With less time than this, segments are not prepared.
-const MIN_PREPARATION: Duration = Duration::from_micros(100);
 
 type Prepare<S> = dyn Fn(&Arc<S>, Duration) + Send + Sync;
 
@@ -233,11 +231,7 @@ impl<'p, S: Segment> Change<'p, S> {
             return Ok(());
         }
         let next = self.changed();
-        for part in &mut next.segments {
-            (0..segment.subscription_count()).for_each(|number| {
-                part.remove(segment.id(number));
-            });
-        }
+        replaced::remove_replaced(&mut next.segments, &segment);
         next.segments.retain(|part| part.live_count() > 0);
         next.segments.push(SnapshotSegment::new(segment));
         let merging = &self.writer.merging;
@@ -320,11 +314,9 @@ impl<S: Segment> Shared<S> {
         drop(former);
     }
 
-    /// Prepares a segment that nobody has matched with yet, if there is time for more than a document or two.
+    /// Prepares a segment that nobody has matched with yet.
     fn prepare(&self, segment: &Arc<S>, at_most: Duration) {
-        if at_most >= MIN_PREPARATION
-            && let Some(prepare) = self.preparation.0.get()
-        {
+        if let Some(prepare) = self.preparation.0.get() {
             prepare(segment, at_most);
         }
     }

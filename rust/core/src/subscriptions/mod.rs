@@ -9,6 +9,8 @@ mod decompose;
 mod never;
 mod register;
 mod saved;
+mod screening;
+mod unindexed;
 mod warnings;
 
 pub use condition::{Condition, Wanted, wanted};

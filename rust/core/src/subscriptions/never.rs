@@ -1,39 +1,52 @@
 //! Filters that no document can satisfy.
 
 use super::View;
+use super::screening::{Screen, Suspect};
+use crate::index::{self, Segment, Signature};
+use crate::xpath::ast::ConstantRef;
 use crate::xpath::display::Printer;
 use crate::xpath::never::Judge;
-use foldhash::fast::FixedState;
-use hashbrown::HashSet;
+
+/// Judges the rows of one segment.
+struct Hopeless<'v> {
+    segment: &'v Segment,
+    view: index::View<'v>,
+    constants: Vec<ConstantRef<'v>>,
+}
+
+impl<'v> Hopeless<'v> {
+    fn new(segment: &'v Segment) -> Hopeless<'v> {
+        Hopeless { segment, view: segment.view(), constants: Vec::new() }
+    }
+
+    /// Why a row can never match, if that is known, and whether the answer depends on the constants.
+    fn verdict(&mut self, signature: &Signature, row: u32, prefixes: &[(&str, &str)]) -> (Option<String>, bool) {
+        self.view.constants(signature, row, &mut self.constants);
+        let (query, symbols) = (self.view.source(signature), self.segment.symbols());
+        let judge = Judge::new(Printer { query, constants: &self.constants, symbols, prefixes: Some(prefixes) });
+        (judge.verdict(), judge.looked.get())
+    }
+}
+
+impl Screen for Hopeless<'_> {
+    fn suspects(&mut self, signature: &Signature) -> bool {
+        self.verdict(signature, signature.rows.start, &[]) != (None, false)
+    }
+
+    fn stands_out(&mut self, signature: &Signature, row: u32) -> bool {
+        self.verdict(signature, row, &[]).0.is_some()
+    }
+}
 
 impl View {
     /// Of the filters with these ids those that can never match, each by its place among the ids, and why.
-    pub fn never_matching<'i>(&self, ids: impl Iterator<Item = &'i str>) -> Vec<(usize, String)> {
-        // Signatures that are sound whatever their constants are: those of most filters.
-        let mut sound: HashSet<(usize, u32), FixedState> = HashSet::default();
-        let mut found = Vec::new();
-        for (place, id) in ids.enumerate() {
-            let Some((number, subscription)) = self.filters.find(id) else { continue };
-            let segment = &self.filters.segments[number].segment;
-            let view = segment.view();
-            let row = view.row_of(subscription);
-            let signature = view.signature_of(row);
-            if sound.contains(&(number, signature.number)) {
-                continue;
-            }
-            let mut constants = Vec::new();
-            view.constants(&signature, row, &mut constants);
-            let (query, symbols, prefixes) =
-                (view.source(&signature), segment.symbols(), segment.prefixes_of(subscription));
-            let judge = Judge::new(Printer { query, constants: &constants, symbols, prefixes: Some(&prefixes) });
-            match judge.verdict() {
-                Some(reason) => found.push((place, reason)),
-                None if !judge.looked.get() => {
-                    sound.insert((number, signature.number));
-                }
-                None => {}
-            }
-        }
-        found
+    pub fn never_matching(&self, ids: &[&str]) -> Vec<(usize, String)> {
+        let reason = |Suspect { place, segment, subscription }| {
+            let mut hopeless = Hopeless::new(segment);
+            let row = hopeless.view.row_of(subscription);
+            let signature = hopeless.view.signature_of(row);
+            Some((place, hopeless.verdict(&signature, row, &segment.prefixes_of(subscription)).0?))
+        };
+        self.suspects(ids, Hopeless::new).into_iter().filter_map(reason).collect()
     }
 }

@@ -1,114 +1,125 @@
 //! What registering has to say of subscriptions that it accepts.
 
 use super::View;
-use crate::index::{MANY_UNINDEXED, Segment, unindexed_warning};
+use super::screening::{Screen, Suspect};
+use crate::index::{self, Segment, Signature};
 use crate::transform::expression_warning;
-use crate::xpath::ast::{Cell, Expr, Function, Query};
+use crate::xpath::ast::{Cell, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::Printer;
-use crate::xpath::misleading;
+use crate::xpath::misleading::{self, Doubt};
 use crate::xpath::parser::{QueryLimits, StaticContext};
-use crate::xpath::symbols::SymbolTable;
 use crate::xquery::patterns::UNCHECKED_PATTERN;
 use crate::xscl::ast::Select;
 use crate::{xquery, xscl};
-use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
-use std::hash::BuildHasher;
-
-/// The form of a filter, whichever segment numbers its names.
-fn form(query: Query<'_>, symbols: &dyn SymbolTable, cells: &mut Vec<Cell>) -> u64 {
-    let hasher = FixedState::default();
-    query.extract(cells);
-    cells.iter().fold(0, |all, cell| {
-        let mut name = 0;
-        let bare = cell.map_symbol(|symbol| {
-            name = hasher.hash_one(symbols.resolve(symbol));
-            0
-        });
-        // Sums, since segments order equal cells differently.
-        hasher.hash_one((bare.map_references(|_| 0), name)).wrapping_add(all)
-    })
-}
 
 /// For parsing a registered query again, with the checks of registration.
 const CHECKING: QueryLimits = QueryLimits { is_stored: false, ..QueryLimits::STORED };
 
-/// Whether a filter has a pattern, flags or a replacement that is no literal.
-fn computes_pattern(query: Query<'_>) -> bool {
-    (0..query.cells.len() as u32).any(|id| match query.as_expr(id) {
+/// Whether a cell has a pattern, flags or a replacement that is no literal.
+fn computes_pattern(query: Query<'_>, id: u32) -> bool {
+    match query.as_expr(id) {
         Some(Expr::Apply(Function::Matches | Function::Replace | Function::Tokenize, arguments)) => {
             query.list(arguments).skip(1).any(|argument| !matches!(query.expr(argument), Expr::StringConstant(_)))
         }
         _ => false,
-    })
+    }
 }
 
-impl Segment {
-    /// How many rows of each form are tried one by one.
-    fn unindexed_forms(&self) -> &HashMap<u64, usize, FixedState> {
-        self.unindexed.get_or_init(|| {
-            let (view, mut cells, mut forms) = (self.view(), Vec::new(), HashMap::default());
-            for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
-                if signature.is_unindexed() {
-                    let form = form(view.source(&signature), self.symbols(), &mut cells);
-                    *forms.entry(form).or_default() += signature.rows.len();
-                }
-            }
-            forms
-        })
+/// What may mislead in the rows of one signature.
+#[derive(Default)]
+struct Doubts {
+    /// The cells of the filter as it is written; the last is its root.
+    cells: Vec<Cell>,
+    doubts: Vec<Doubt>,
+    computes_pattern: bool,
+}
+
+impl Doubts {
+    fn of(source: Query<'_>) -> Doubts {
+        let mut cells = Vec::new();
+        let root = source.extract(&mut cells);
+        let (query, mut doubts) = (Query { cells: &cells, root }, Vec::new());
+        (0..=root).for_each(|id| misleading::doubts(query, id, &mut doubts));
+        let computes_pattern = (0..=root).any(|id| computes_pattern(query, id));
+        Doubts { cells, doubts, computes_pattern }
+    }
+
+    /// The warning about the row with these constants, if it misleads.
+    fn warning(&self, segment: &Segment, constants: &[ConstantRef<'_>], prefixes: &[(&str, &str)]) -> Option<String> {
+        let query = Query { cells: &self.cells, root: self.cells.len() as u32 - 1 };
+        let printer = Printer { query, constants, symbols: segment.symbols(), prefixes: Some(prefixes) };
+        self.doubts.iter().find_map(|doubt| doubt.warning(printer))
+    }
+}
+
+/// Finds the rows of one segment that may mislead.
+struct Misleading<'v> {
+    segment: &'v Segment,
+    view: index::View<'v>,
+    /// For the first cells of the segment, whether there is a doubt in the cell or below it.
+    is_doubtful: Vec<bool>,
+    /// The signature of the last row, and its doubts.
+    last: Option<(u32, Doubts)>,
+    constants: Vec<ConstantRef<'v>>,
+}
+
+impl<'v> Misleading<'v> {
+    fn new(segment: &'v Segment) -> Misleading<'v> {
+        Misleading { segment, view: segment.view(), is_doubtful: Vec::new(), last: None, constants: Vec::new() }
+    }
+}
+
+impl Screen for Misleading<'_> {
+    /// Signatures share their cells, and children come before their parents, so each cell is examined once.
+    fn suspects(&mut self, signature: &Signature) -> bool {
+        let (query, mut doubts) = (self.view.source(signature), Vec::new());
+        for id in self.is_doubtful.len() as u32..=query.root {
+            misleading::doubts(query, id, &mut doubts);
+            let mut is_doubtful = !doubts.is_empty() || computes_pattern(query, id);
+            doubts.clear();
+            query.cells[id as usize].map_references(|child| {
+                is_doubtful |= self.is_doubtful[child as usize];
+                child
+            });
+            self.is_doubtful.push(is_doubtful);
+        }
+        self.is_doubtful[query.root as usize]
+    }
+
+    fn stands_out(&mut self, signature: &Signature, row: u32) -> bool {
+        self.last.take_if(|(number, _)| *number != signature.number);
+        let (_, doubts) = self.last.get_or_insert_with(|| (signature.number, Doubts::of(self.view.source(signature))));
+        self.view.constants(signature, row, &mut self.constants);
+        doubts.computes_pattern || doubts.warning(self.segment, &self.constants, &[]).is_some()
     }
 }
 
 impl View {
     /// Of the subscriptions with these ids those that most likely mislead their authors, and the first of each form that
     /// many subscriptions have and the index cannot look up; each by its place among the ids, with what to do.
-    pub fn warnings<'i>(&self, ids: impl Iterator<Item = &'i str>) -> Vec<(usize, String)> {
-        // Signatures of which nothing more is to be said, whatever their constants are: those of most filters.
-        let mut settled: HashSet<(usize, u32), FixedState> = HashSet::default();
-        let mut reported: HashSet<u64, FixedState> = HashSet::default();
-        let (mut found, mut cells, mut constants) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, id) in ids.enumerate() {
-            let Some((number, subscription)) = self.filters.find(id) else {
-                let plans = &self.transformations;
+    pub fn warnings(&self, ids: &[&str]) -> Vec<(usize, String)> {
+        let (mut found, mut constants) = (self.unindexed(ids), Vec::new());
+        for Suspect { place, segment, subscription } in self.suspects(ids, Misleading::new) {
+            let view = segment.view();
+            let row = view.row_of(subscription);
+            let signature = view.signature_of(row);
+            let doubts = Doubts::of(view.source(&signature));
+            if doubts.computes_pattern && self.has_unchecked_pattern(ids[place]) {
+                found.push((place, UNCHECKED_PATTERN.to_owned()));
+            }
+            view.constants(&signature, row, &mut constants);
+            let warning = doubts.warning(segment, &constants, &segment.prefixes_of(subscription));
+            found.extend(warning.map(|warning| (place, warning)));
+        }
+        let plans = &self.transformations;
+        if !plans.is_empty() || !self.joins.is_empty() {
+            for (place, id) in ids.iter().enumerate() {
                 let warning = plans.find(id).and_then(|(number, own)| plans.segments[number].segment.warning_of(own));
                 found.extend(warning.map(|warning| (place, warning.to_owned())));
                 found.extend(self.join_warning(id).map(|warning| (place, warning)));
-                continue;
-            };
-            let segment = &self.filters.segments[number].segment;
-            let (view, symbols) = (segment.view(), segment.symbols());
-            let row = view.row_of(subscription);
-            let signature = view.signature_of(row);
-            if settled.contains(&(number, signature.number)) {
-                continue;
-            }
-            if signature.is_unindexed()
-                && let form = form(view.source(&signature), symbols, &mut cells)
-                && reported.insert(form)
-            {
-                found.extend(self.unindexed_warning(form).map(|warning| (place, warning)));
-            }
-            view.constants(&signature, row, &mut constants);
-            let root = view.source(&signature).extract(&mut cells);
-            let prefixes = segment.prefixes_of(subscription);
-            let printer = Printer {
-                query: Query { cells: &cells, root },
-                constants: &constants,
-                symbols,
-                prefixes: Some(&prefixes),
-            };
-            let mut reads_constants = computes_pattern(printer.query);
-            if reads_constants && self.has_unchecked_pattern(id) {
-                found.push((place, UNCHECKED_PATTERN.to_owned()));
-            }
-            match misleading::warning(printer, &mut reads_constants) {
-                Some(warning) => found.push((place, warning)),
-                None if !reads_constants && signature.rows.len() > 1 => {
-                    settled.insert((number, signature.number));
-                }
-                None => {}
             }
         }
+        found.sort_by_key(|(place, _)| *place);
         found
     }
 
@@ -133,11 +144,5 @@ impl View {
             Select::Construct { module, .. } => expression_warning(&module),
             Select::Roots => None,
         }
-    }
-
-    fn unindexed_warning(&self, form: u64) -> Option<String> {
-        let count: usize =
-            self.filters.segments.iter().filter_map(|part| part.segment.unindexed_forms().get(&form)).sum();
-        (count >= MANY_UNINDEXED).then(|| unindexed_warning(count))
     }
 }

@@ -5,47 +5,77 @@ use super::display::Printer;
 use super::mistyped::type_error;
 use crate::library::text::{lost_symbols, lower_case, upper_case, words};
 
-/// What a filter as it is written may mislead its author about. All cells are its own.
-///
-/// `reads_constants` is set if filters that differ from it only in constants may get another answer.
-pub fn warning(printer: Printer<'_>, reads_constants: &mut bool) -> Option<String> {
-    let query = printer.query;
-    let mut literal = |id: ExprId| {
-        let Expr::StringConstant(slot) = query.expr(id) else { return None };
-        *reads_constants = true;
-        let ConstantRef::String(text) = printer.constants[slot as usize] else { return None };
-        Some(text)
-    };
-    (0..query.cells.len() as u32).find_map(|id| {
-        let found = match query.as_expr(id)? {
-            Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
-                let is_equality = matches!(op, CompareOp::Equal | CompareOp::NotEqual);
-                [(a, b), (b, a)].into_iter().find_map(|(a, b)| match query.expr(id) {
-                    _ if is_equality && changes_case(query, a) => other_case(printer, a, literal(b)?),
-                    Expr::Compare(..) if is_equality => existence(printer, id, a, b),
-                    Expr::Value(..) => untyped(printer, id, a, b),
-                    _ => None,
-                })
-            }
-            Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
-                let (subject, sought) = (query.list(arguments).next()?, query.list(arguments).nth(1)?);
-                match (function, query.expr(sought)) {
-                    (Function::ContainsWords, Expr::Sequence(list)) => {
-                        query.list(list).find_map(|member| phrase(literal(member)?))
-                    }
-                    (Function::ContainsWords, _) => phrase(literal(sought)?),
-                    (Function::Contains | Function::StartsWith | Function::EndsWith, _)
-                        if changes_case(query, subject) =>
-                    {
-                        other_case(printer, subject, literal(sought)?)
-                    }
-                    _ => None,
+/// A part of a filter that may mislead; found from the form alone, so once for all filters of a signature.
+#[derive(Clone, Copy, Debug)]
+pub enum Doubt {
+    /// A call that changes case, and the slot of the string that its value is searched for.
+    OtherCase(ExprId, u32),
+    /// A comparison of XPath 1.0, its operand that is a node-set, and `true()` or `false()`.
+    Existence(ExprId, ExprId, Function),
+    /// A value comparison with a number, and its operand that is a node-set.
+    Untyped(ExprId, ExprId),
+    /// The slot of a phrase of `sx:contains-words`.
+    Phrase(u32),
+    /// An operation whose operands never fit.
+    Mistyped(ExprId),
+}
+
+/// Adds the doubts about one cell.
+pub fn doubts(query: Query<'_>, id: u32, into: &mut Vec<Doubt>) {
+    let Some(expr) = query.as_expr(id) else { return };
+    let slot = |id: ExprId| if let Expr::StringConstant(slot) = query.expr(id) { Some(slot) } else { None };
+    let is_nodes = |id: ExprId| query.facts(id).kind() == Type::NodeSet;
+    match expr {
+        Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
+            let is_equality = matches!(op, CompareOp::Equal | CompareOp::NotEqual);
+            into.extend([(a, b), (b, a)].into_iter().filter_map(|(a, b)| match expr {
+                _ if is_equality && changes_case(query, a) => Some(Doubt::OtherCase(a, slot(b)?)),
+                Expr::Compare(..) if is_equality && is_nodes(a) => {
+                    let truth = query.call(b).filter(|function| matches!(function, Function::True | Function::False));
+                    Some(Doubt::Existence(id, a, truth?))
                 }
+                Expr::Value(..) if is_nodes(a) && matches!(query.expr(b), Expr::Literal(..)) => {
+                    Some(Doubt::Untyped(id, a))
+                }
+                _ => None,
+            }));
+        }
+        Expr::Call(function, arguments) | Expr::Apply(function, arguments) => {
+            let mut arguments = query.list(arguments);
+            let Some((subject, sought)) = arguments.next().zip(arguments.next()) else { return };
+            match (function, query.expr(sought)) {
+                (Function::ContainsWords, Expr::Sequence(list)) => {
+                    into.extend(query.list(list).filter_map(slot).map(Doubt::Phrase));
+                }
+                (Function::ContainsWords, _) => into.extend(slot(sought).map(Doubt::Phrase)),
+                (Function::Contains | Function::StartsWith | Function::EndsWith, _) if changes_case(query, subject) => {
+                    into.extend(slot(sought).map(|slot| Doubt::OtherCase(subject, slot)));
+                }
+                _ => {}
             }
-            _ => None,
+        }
+        _ => {}
+    }
+    into.extend(type_error(query, id).map(|_| Doubt::Mistyped(id)));
+}
+
+impl Doubt {
+    /// What the filter with the printer's constants misleads its author about, if it does.
+    pub fn warning(self, printer: Printer<'_>) -> Option<String> {
+        let text = |slot: u32| match printer.constants[slot as usize] {
+            ConstantRef::String(text) => Some(text),
+            ConstantRef::Number(_) => None,
         };
-        found.or_else(|| type_error(printer, id))
-    })
+        match self {
+            Doubt::OtherCase(call, slot) => other_case(printer, call, text(slot)?),
+            Doubt::Existence(comparison, nodes, truth) => Some(existence(printer, comparison, nodes, truth)),
+            Doubt::Untyped(comparison, nodes) => Some(untyped(printer, comparison, nodes)),
+            Doubt::Phrase(slot) => phrase(text(slot)?),
+            Doubt::Mistyped(id) => {
+                Some(format!("`{}` is always an error: {}", printer.text(id), type_error(printer.query, id)?))
+            }
+        }
+    }
 }
 
 fn changes_case(query: Query<'_>, id: ExprId) -> bool {
@@ -60,27 +90,21 @@ fn other_case(printer: Printer<'_>, call: ExprId, text: &str) -> Option<String> 
 }
 
 /// `b = true()` in XPath 1.0.
-fn existence(printer: Printer<'_>, comparison: ExprId, nodes: ExprId, truth: ExprId) -> Option<String> {
-    let function = printer.query.call(truth).filter(|function| matches!(function, Function::True | Function::False))?;
-    (printer.query.facts(nodes).kind() == Type::NodeSet).then(|| {
-        let (comparison, nodes, value) = (printer.text(comparison), printer.text(nodes), function.name());
-        format!(
-            "`{comparison}` only asks whether `{nodes}` exists, whatever its text is: compare it with '{value}', or \
-             register the filter with language \"xpath3\""
-        )
-    })
+fn existence(printer: Printer<'_>, comparison: ExprId, nodes: ExprId, truth: Function) -> String {
+    let (comparison, nodes, value) = (printer.text(comparison), printer.text(nodes), truth.name());
+    format!(
+        "`{comparison}` only asks whether `{nodes}` exists, whatever its text is: compare it with '{value}', or \
+         register the filter with language \"xpath3\""
+    )
 }
 
 /// `price gt 5` in XPath 3.1.
-fn untyped(printer: Printer<'_>, comparison: ExprId, nodes: ExprId, number: ExprId) -> Option<String> {
-    let query = printer.query;
-    (query.facts(nodes).kind() == Type::NodeSet && matches!(query.expr(number), Expr::Literal(..))).then(|| {
-        let (comparison, nodes) = (printer.text(comparison), printer.text(nodes));
-        format!(
-            "`{comparison}` is never true: a value comparison takes `{nodes}` as a string; write `xs:decimal({nodes})`, \
-             or use =, < or >"
-        )
-    })
+fn untyped(printer: Printer<'_>, comparison: ExprId, nodes: ExprId) -> String {
+    let (comparison, nodes) = (printer.text(comparison), printer.text(nodes));
+    format!(
+        "`{comparison}` is never true: a value comparison takes `{nodes}` as a string; write `xs:decimal({nodes})`, \
+         or use =, < or >"
+    )
 }
 
 fn phrase(text: &str) -> Option<String> {

@@ -4,26 +4,22 @@
 //! on a sample of each operand's static type, which keeps the rules in one place: the library.
 
 use super::ast::{Expr, ExprId, Function, Query, Type};
-use super::display::Printer;
 use crate::library::{Atomic, AtomicType, Failure, Text, arithmetic, cast, compare};
 
-/// Why an expression always raises a type error, if that is known.
-pub(super) fn type_error(printer: Printer<'_>, id: ExprId) -> Option<String> {
-    let query = printer.query;
+/// Why an expression always raises a type error, if that is known, and the remedy.
+pub(super) fn type_error(query: Query<'_>, id: ExprId) -> Option<String> {
     let samples = |a: ExprId, b: ExprId| Some((sample(query, a)?, sample(query, b)?));
     let failure = match query.expr(id) {
         Expr::General(op, a, b) => samples(a, b).and_then(|(a, b)| compare::general(op, &a, &b).err())?,
         Expr::Value(op, a, b) => samples(a, b).and_then(|(a, b)| compare::value(op, &a, &b).err())?,
         Expr::Calculate(op, a, b) => samples(a, b).and_then(|(a, b)| arithmetic(op, &a, &b).err())?,
         Expr::Union(a, b) if [a, b].iter().any(|id| !is_nodes(query, *id) && sample(query, *id).is_some()) => {
-            return Some(format!("`{}` is always an error: `|` takes nodes; write `(a, b)`", printer.text(id)));
+            return Some("`|` takes nodes; write `(a, b)`".to_owned());
         }
         _ => return None,
     };
     match failure {
-        Failure::Dynamic(error) if error.code == "XPTY0004" => {
-            Some(format!("`{}` is always an error: {}; cast an operand", printer.text(id), error.message))
-        }
+        Failure::Dynamic(error) if error.code == "XPTY0004" => Some(format!("{}; cast an operand", error.message)),
         _ => None,
     }
 }

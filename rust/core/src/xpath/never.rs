@@ -90,6 +90,8 @@ impl<'q> Judge<'q> {
             return None;
         }
         [(b, a, op), (a, b, op.mirrored())].into_iter().find_map(|(constant, other, op)| {
+            // A number is not looked at, so that the verdict holds for all numbers.
+            let Expr::StringConstant(_) = self.printer.query.expr(constant) else { return None };
             let ConstantRef::String(text) = self.constant(constant)? else { return None };
             to_number(text).is_nan().then_some((op, other, text))
         })
