@@ -195,8 +195,12 @@ class Index:
         stream: str | None = None,
         language: str | None = None,
         notify_empty: bool = False,
+        warnings: list[tuple[bool, str]] | None = None,
     ) -> ErrorFields | None:
-        """Register one subscription, its fields as in the columns of `register`; the error fields if it is refused."""
+        """Register one subscription, its fields as in the columns of `register`; the error fields if it is refused.
+
+        The list `warnings` receives the reasons of `never_matching`, each after True, and of `warnings`, after False.
+        """
     def unregister(self, subscription_ids: Sequence[str]) -> list[str]:
         """Remove subscriptions as one generation; returns the ids that were not there."""
     def get(self, subscription_id: str) -> dict[str, Any] | None:
@@ -274,6 +278,7 @@ class Index:
         arrivals_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
         fields: FieldReader | None = None,
+        size_limit: int | None = None,
     ) -> tuple[Any, ...]:
         """Match an Arrow array of binary or string documents, with the subscriptions of a view or of this moment.
 
@@ -287,6 +292,9 @@ class Index:
         `arrival_us` for all, or an int64 array; the clock is read once, for those that have none. A document with
         an entry in `trees` is not parsed again. With `fields`, two more batches come last: a row of values for each
         document, and the errors of fields (`document`, `field`, `value`, `kind`, `message`), ordered by row.
+
+        With `size_limit`, no further document is begun once the notifications have that size: the bytes of their
+        results, and 100 for each. A last item then has the number of rows that were matched, and that size.
         """
     def route_batch(
         self,
@@ -506,6 +514,27 @@ class JoinBucket:
         """
     def finish(self) -> dict[str, Any]:
         """The new `segment`, `clock_us`, `hot_keys`, `void` marks and counters."""
+
+def join_in_step(
+    states: Sequence[tuple[JoinState, Index]],
+    readers: Sequence[Sequence[int]],
+    payloads: Any,
+    ids: Any,
+    timestamps_us: Any,
+    streams: Any | None,
+    texts: Any | None,
+    arrivals_us: Sequence[int],
+    now_us: Any | None,
+    trees: Sequence[Tree | None] | None,
+    size_limit: int,
+    follow_up_limit: int,
+) -> tuple[int, dict[int, dict[str, Any]]]:
+    """`JoinState.publish` for several states; `readers` has for each document the places of the states that get it.
+
+    All stop after the same document: when the notifications reach `size_limit` (see `Index.match_batch`), or when
+    `follow_up_limit` documents have caused errors or derived documents. Returns how many documents were joined, and
+    by its place the answer of each state that got any.
+    """
 
 @final
 class JoinState:

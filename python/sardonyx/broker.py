@@ -37,7 +37,6 @@ from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.restarts import RESTARTED, dropped_state_warnings, join_rows, restart_warnings, restarted
 from sardonyx.joins.session import JoinSession, dated, sharing
 from sardonyx.model import (
-    FILTER_LANGUAGES,
     DeadLetter,
     Document,
     MatchedNode,
@@ -70,6 +69,14 @@ _NEVER_MATCHING_TOLD = 100
 def _processors() -> int:
     """Processors that this process may use; not every system knows the restriction."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def documents_at_once(shares: int) -> int:
+    """How many documents may have their results in memory, if each gets one of so many shares of `output_bytes`.
+
+    Python may take four bytes for each character, so that these results take little more than `output_bytes`.
+    """
+    return max(1, min(shares // 3, 32))
 
 
 def _schema(settings: BrokerSettings) -> _core.Schema | None:
@@ -256,7 +263,9 @@ class Broker(OldBroker):
         # Not as a table of one row: that would take longer than all the rest.
         row = tabular.row_of(tabular.check(subscription))
         restarts = self._has_joined and restarted(self._index, [row])
-        refused = self._index.register_one(**row)
+        # In one call: each return from the core takes the GIL from threads that match.
+        found: list[tuple[bool, str]] = []
+        refused = self._index.register_one(**row, warnings=found)
         if refused is not None:
             details = {**refused, "subscription_id": subscription.subscription_id}
             raise typography.add_hint(from_core(refused["kind"], details), subscription.query)
@@ -264,12 +273,9 @@ class Broker(OldBroker):
             warn(caution(subscription.subscription_id, RESTARTED), stacklevel=2)
         if cause := typography.warning(subscription.query, subscription.language):
             warn(tabular.may_miss(subscription.subscription_id, cause), stacklevel=2)
-        ids = pa.array([subscription.subscription_id])
-        if subscription.language in FILTER_LANGUAGES:
-            for _, reason in self._index.never_matching(ids):
-                warn(tabular.never_matching(subscription.subscription_id, reason), stacklevel=2)
-        for _, reason in self._index.warnings(ids):
-            warn(caution(subscription.subscription_id, reason), stacklevel=2)
+        for never_matches, reason in found:
+            describe = tabular.never_matching if never_matches else caution
+            warn(describe(subscription.subscription_id, reason), stacklevel=2)
 
     def register_many(
         self,
@@ -480,16 +486,21 @@ class Broker(OldBroker):
         shares: int = 1,
         routes: Routes | None = None,
         fields: Fields | None = None,
+        size_limit: int | None = None,
     ) -> MatchReport:
+        """With `size_limit` (see `Index.match_batch`), the report may cover only the first documents."""
         started = time.perf_counter()
         workers = threads or self._settings.threads or _processors()
+        if size_limit is not None:  # each thread may exceed the limit by the results of one document
+            workers = min(workers, documents_at_once(shares))
         batch = payloads.many(documents, streams, arrival)
         routing = None if routes is None else routes.index
         reader = None if fields is None else fields._reader
-        parts, records = [], []
+        parts, records, count = [], [], batch.documents
         for part in batch.parts:
             given = (part.payloads, part.streams, workers, self._matcher, view, shares, routing, part.arrivals_us)
-            matches, errors, *others = self._index.match_batch(*given, part.trees, reader)
+            matches, errors, *others = self._index.match_batch(*given, part.trees, reader, size_limit)
+            matched, size = (0, 0) if size_limit is None else others.pop()
             parts.append((part.start, (matches, errors)))
             if fields is not None:
                 records.append((part.start, others[-2:]))
@@ -500,12 +511,15 @@ class Broker(OldBroker):
                     rows = rows.filter(pc.is_null(found["result"]))
                 routes.matched.update(len(routes.wanted_by) + row for row in pc.unique(rows).to_pylist())
                 routes.wanted_by.extend(payloads.ids_by_row(others[0], len(part.payloads)))
+            if size_limit is not None and (size_limit := size_limit - size) <= 0:
+                count = part.start + matched
+                break
         matches, errors = payloads.collect(parts, batch.unreadable)
         values, field_errors = (None, None) if fields is None else payloads.collect_fields(records, fields.schema)
         return MatchReport(
             matches=matches,
             errors=errors,
-            documents=batch.documents,
+            documents=count,
             payload_bytes=batch.payload_bytes,
             duration=timedelta(seconds=time.perf_counter() - started),
             threads=workers,

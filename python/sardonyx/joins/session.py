@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import groupby
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pyarrow as pa
 
@@ -28,6 +28,7 @@ __all__ = [
     "Reception",
     "dated",
     "from_microseconds",
+    "join_in_step",
     "payloads_of",
     "to_microseconds",
 ]
@@ -153,11 +154,14 @@ class JoinSession:
 
     def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
         """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
-        documents = arrived.documents
-        trees = trees_of([each.payload for each in documents])
+        trees = trees_of([each.payload for each in arrived.documents])
         said = self.state.publish(
             index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, trees
         )
+        return self._read(said, arrived)
+
+    def _read(self, said: dict[str, Any], arrived: Arrived) -> Joined:
+        documents = arrived.documents
         self._small_times.see(self.state.watermark_us, self._lateness_us)
         derived, errors = said["derived"], said["errors"]
         if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
@@ -186,6 +190,21 @@ class JoinSession:
             said["repetitions"],
             said["view"],
         )
+
+
+def join_in_step(
+    sessions: Sequence[tuple[JoinSession, _core.Index]],
+    readers: Sequence[Sequence[int]],
+    arrived: Arrived,
+    size_limit: int,
+    follow_up_limit: int,
+) -> tuple[int, dict[int, Joined]]:
+    """Join the first documents in several sessions; the arguments and the answer are as in `_core.join_in_step`."""
+    states = [(session.state, index) for session, index in sessions]
+    trees = trees_of([each.payload for each in arrived.documents])
+    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, trees)
+    count, answers = _core.join_in_step(states, readers, *given, size_limit, follow_up_limit)
+    return count, {at: sessions[at][0]._read(said, arrived) for at, said in answers.items()}
 
 
 def dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str, str | None, str, int]]:

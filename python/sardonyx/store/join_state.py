@@ -26,7 +26,7 @@ from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.tenants import Registration
 
-__all__ = ["AddJoins", "JoinMemory", "spans"]
+__all__ = ["AddJoins", "JoinMemory"]
 
 AddJoins = Callable[[str, Sequence[Registration]], object]
 """Adds joins to those of an owner whose state is being rebuilt."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
-from sardonyx.broker import Broker
+from sardonyx.broker import Broker, documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
@@ -46,11 +46,27 @@ class Matches:
         return cls(notifications=report.notifications, letters=report.dead_letters, derived=report.derived)
 
     @classmethod
-    def of_batch(cls, broker: Broker, documents: Sequence[Document], shares: int = 1) -> Matches:
-        """What documents satisfy of a broker's filters and transformations."""
-        names, report = [document.document_id for document in documents], broker.match_batch(documents, shares=shares)
+    def of_batch(
+        cls, broker: Broker, documents: Sequence[Document], shares: int = 1, size_limit: int | None = None
+    ) -> Matches:
+        """What documents satisfy of a broker's filters and transformations.
+
+        Once the matches have the `size` of `size_limit`, the other documents are `postponed`.
+        """
+        report = broker._match(documents, None, None, None, broker.index.view(), shares, size_limit=size_limit)
+        names = [document.document_id for document in documents[: report.documents]]
         ids: dict[str, Sequence[str]] = dict(zip(names, report.ids(), strict=True))
-        return cls(ids, dict(zip(names, report.results(), strict=True)), letters=report.dead_letters(names))
+        results = dict(zip(names, report.results(), strict=True))
+        return cls(ids, results, letters=report.dead_letters(names), postponed=len(documents) - len(names))
+
+    def split_off(self, documents: Sequence[Document]) -> Matches:
+        """Take out the `ids`, `results` and `letters` of some documents."""
+        names = dict.fromkeys(each.document_id for each in documents)
+        ids = {name: self.ids.pop(name) for name in names if name in self.ids}
+        results = {name: self.results.pop(name) for name in names if name in self.results}
+        letters = [each for each in self.letters if each.document_id in names]
+        self.letters = [each for each in self.letters if each.document_id not in names]
+        return Matches(ids, results, letters=letters)
 
     def mark_earlier(self, broker: Broker, documents: Sequence[Document]) -> None:
         """Fill `earlier`, given the documents that the broker's joins were given."""
@@ -99,16 +115,20 @@ class BrokerMatcher:
         self._broker, self._joins = broker, joins
         self._careful_calls = 0
 
-    def __call__(self, documents: Sequence[Document], shares: int = 1) -> Matches:
-        """Match documents in the cheapest way, each with one of so many `shares` of the budget."""
+    def __call__(self, documents: Sequence[Document], shares: int = 1, size_limit: int | None = None) -> Matches:
+        """Match documents in the cheapest way, each with one of so many `shares` of the budget.
+
+        `size_limit` is that of `Matches.of_batch`. Joins cannot stop early, so where there are any, a call with a
+        `size_limit` matches only a few documents.
+        """
         broker = self._broker
         if self._joins and broker.index.view().joins:
-            return Matches.of(broker.publish_many(documents, shares=shares))
-        found = Matches()
-        rest: list[Document] = []
-        if len(documents) > _FEW or self._careful_calls:
-            documents, rest = (), list(documents)
-        for document in documents:
+            some = documents if size_limit is None else documents[: documents_at_once(shares)]
+            found = Matches.of(broker.publish_many(some, shares=shares))
+            found.postponed = len(documents) - len(some)
+            return found
+        found, count = Matches(), 0
+        for document in documents if len(documents) <= _FEW and not self._careful_calls else ():
             ids: list[str] = []
             results: dict[str, str] = {}
             try:
@@ -120,11 +140,18 @@ class BrokerMatcher:
                 release_memory()
                 found.letters = [*found.letters, DeadLetter.of(error)]
             except SardonyxError:
-                rest.append(document)  # a batch reports errors by subscription
-                continue
+                break  # a batch reports errors by subscription
             found.ids[document.document_id], found.results[document.document_id] = ids, results
-        if rest:
-            found.extend(Matches.of_batch(broker, rest, shares))
+            count += 1
+            if size_limit is not None:
+                size_limit -= _ROW_SIZE * len(ids) + sum(map(len, results.values()))
+                if size_limit <= 0:
+                    found.postponed = len(documents) - count
+                    break
+        if count + found.postponed < len(documents):
+            rest = Matches.of_batch(broker, documents[count:], shares, size_limit)
+            found.extend(rest)
+            found.postponed = rest.postponed
         if found.letters and any(letter.subscription_id is not None for letter in found.letters):
             self._careful_calls = _CAREFUL_CALLS
         elif self._careful_calls:

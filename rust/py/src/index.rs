@@ -4,6 +4,8 @@ mod matching;
 pub(crate) mod parts;
 pub(crate) mod readings;
 
+pub(crate) use self::matching::ROW_SIZE;
+
 use self::matching::{Also, Named};
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
@@ -26,6 +28,7 @@ use sardonyx_core::fields::{FirstNode, FirstNodes};
 use sardonyx_core::index::Segment;
 use sardonyx_core::index::groups::largest_groups;
 use sardonyx_core::index::memory::Memory;
+use sardonyx_core::matcher::SizeLimit;
 use sardonyx_core::population::SnapshotSegment;
 use sardonyx_core::subscriptions::{self, Loading, Origin, Subscriptions};
 use sardonyx_core::transform::explain;
@@ -134,9 +137,9 @@ impl Batch {
 }
 
 /// Does something with a column of subscription ids.
-fn with_ids<T>(ids: &Chunks, take: impl FnOnce(&mut dyn Iterator<Item = &str>) -> T) -> Result<T, Failed> {
+fn with_ids<T>(ids: &Chunks, take: impl FnOnce(&[&str]) -> T) -> Result<T, Failed> {
     let texts = ids.0.iter().map(|chunk| strings(chunk, "subscription_ids")).collect::<PyResult<Vec<_>>>()?;
-    Ok(take(&mut texts.iter().flat_map(|chunk| chunk.iter()).map(Option::unwrap_or_default)))
+    Ok(take(&texts.iter().flat_map(|chunk| chunk.iter()).map(Option::unwrap_or_default).collect::<Vec<_>>()))
 }
 
 /// Registering this many rows at once frees enough memory to be worth giving back.
@@ -276,7 +279,8 @@ impl Index {
     }
 
     #[pyo3(signature = (
-        subscription_id, query, namespaces=None, ignore_namespaces=false, stream=None, language=None, notify_empty=false
+        subscription_id, query, namespaces=None, ignore_namespaces=false, stream=None, language=None, notify_empty=false,
+        warnings=None
     ))]
     #[allow(clippy::too_many_arguments)] // the fields of a subscription
     fn register_one<'py>(
@@ -289,10 +293,23 @@ impl Index {
         stream: Option<&str>,
         language: Option<&str>,
         notify_empty: bool,
+        warnings: Option<&Bound<'py, PyList>>,
     ) -> PyResult<Option<Bound<'py, PyDict>>> {
         let row = One { subscription_id, query, namespaces, ignore_namespaces, stream, language, notify_empty };
-        let refused =
-            work(py, || registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query))?;
+        let warns = warnings.is_some();
+        let (refused, found) = work(py, || {
+            let refused = registration::register(&self.subscriptions, &[Columns::one(&row)], self.limits.query)?;
+            let mut found = Vec::new();
+            if warns && refused.is_empty() {
+                let (view, ids) = (self.subscriptions.view(), [subscription_id]);
+                found.extend(view.never_matching(&ids).into_iter().map(|(_, reason)| (true, reason)));
+                found.extend(view.warnings(&ids).into_iter().map(|(_, reason)| (false, reason)));
+            }
+            Ok((refused, found))
+        })?;
+        if let Some(warnings) = warnings {
+            found.into_iter().try_for_each(|warning| warnings.append(warning))?;
+        }
         refused.first().map(|(_, _, fields)| fields.to_dict(py)).transpose()
     }
 
@@ -457,7 +474,7 @@ impl Index {
 
     #[pyo3(signature = (
         payloads, streams=None, threads=1, matcher="inverted", view=None, sharing=1, routing=None, arrivals_us=None,
-        trees=None, fields=None
+        trees=None, fields=None, size_limit=None
     ))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn match_batch<'py>(
@@ -473,15 +490,20 @@ impl Index {
         arrivals_us: Option<Arrivals>,
         trees: Option<Trees>,
         fields: Option<&FieldReader>,
+        size_limit: Option<usize>,
     ) -> PyResult<Bound<'py, PyTuple>> {
         let also = Also { routing, fields: fields.map(|reader| &reader.0) };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
-        let tables = work(py, || {
+        let size_limit = size_limit.map(SizeLimit::new);
+        let (tables, rows) = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
-            batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, also))
+            batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, also, size_limit.as_ref()))
         })?;
-        let tables = tables.iter().map(|table| table.to_pyarrow(py)).collect::<PyResult<Vec<_>>>()?;
+        let mut tables = tables.iter().map(|table| table.to_pyarrow(py)).collect::<PyResult<Vec<_>>>()?;
+        if let Some(size_limit) = size_limit {
+            tables.push((rows, size_limit.size()).into_pyobject(py)?.into_any());
+        }
         PyTuple::new(py, tables)
     }
 

@@ -1,5 +1,7 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
+pub(crate) mod in_step;
+
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::document::borrow;

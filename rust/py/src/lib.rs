@@ -62,6 +62,7 @@ fn _core(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(decompose::decompose, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xpath3, module)?)?;
     module.add_function(wrap_pyfunction!(transformations::evaluate_xquery, module)?)?;
+    module.add_function(wrap_pyfunction!(joins::in_step::join_in_step, module)?)?;
     module.add_function(wrap_pyfunction!(notifications::notification_ids, module)?)?;
     module.add_function(wrap_pyfunction!(memory::release_memory, module)?)?;
     Ok(())

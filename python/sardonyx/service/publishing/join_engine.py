@@ -11,7 +11,7 @@ import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Arrived, sharing
+from sardonyx.joins.session import Joined, sharing
 from sardonyx.model import DeadLetter, Subscription
 from sardonyx.service.tenants.admission import Extent, extent_of
 from sardonyx.service.tenants.registry import Owner
@@ -109,13 +109,12 @@ class JoinEngine:
         most = max(ranks.values(), default=None)
         return [name for name, rank in ranks.items() if rank == most]
 
-    def publish(self, arrived: Arrived) -> Matches | None:
-        """Join documents, and match what the joins publish; None if nothing comes of it.
+    def complete(self, joined: Joined) -> Matches | None:
+        """What documents joined with, and what the published results match; None if there is nothing.
 
         What is wrong with a document itself is not reported.
         """
         broker = self.broker
-        joined = broker._session.join(broker.index, arrived)
         if not (joined.notifications or joined.dead_letters or joined.derived):
             return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from functools import partial
-from itertools import accumulate
+from itertools import accumulate, takewhile
 
+from sardonyx.broker import documents_at_once
 from sardonyx.model import Document
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.clock import Clock
@@ -44,7 +45,7 @@ OnCommit = Callable[[Sequence[Published], float], None]
 _Request = tuple[Sequence[Document], Mapping[str, Sequence[str]] | None]
 """The arguments of `Publisher.publish`."""
 
-_FEW_DOCUMENTS, _MANY_DOCUMENTS = 32, 500
+_MANY_DOCUMENTS = 500
 _WAITING_BYTES = 256 * 1024 * 1024
 _UNWRITTEN_SIZE = 2 * 1024 * 1024
 """With tenants, matches of this `Matches.size` are charged and written before further documents are matched."""
@@ -72,6 +73,8 @@ class Publisher:
         self._fair_lookups = FairMatcher(self._with_lookups.broker, tenants, self._withhold, only_filters=True)
         self._parts = PartSelector(population.find, tenants.budget, population.broker)
         self._caught_up = -1
+        self._ahead: tuple[int, Matches] | None = None
+        """How many of the postponed documents the shared index has matched already, and their matches."""
         self._copies_bytes = result_copies_bytes
         self._thread = SerialThread("sardonyx-publishing")
         # After a lost connection, what was committed after all is a duplicate.
@@ -149,6 +152,7 @@ class Publisher:
                     published = batch.publish(transaction, self._match, references, recipients)
                 self._suspender.write(connection)
         except BaseException:
+            self._ahead = None
             if quota is not None:
                 quota.refund()
             # Joins have met documents that are not there.
@@ -178,33 +182,49 @@ class Publisher:
     def _match_some(self, documents: Sequence[Document]) -> tuple[int, Matches, Matches]:
         """Match the first documents; returns how many, what the shared index finds, and what tenants' joins find.
 
-        A tenant's results must fit into memory until they are charged and written. Each document may have one share of
-        `output_bytes`, and Python may take four bytes for each. So where there can be results, only a few documents are
-        matched at a time, and matching stops once the results that they really have are large.
+        A tenant's results must fit into memory until they are charged and written, so matching stops once they are
+        large. If the joins stop before the shared index did, its further matches are kept for the next call.
         """
         shared, joined, join = Matches(), Matches(), None
-        documents = documents[:_MANY_DOCUMENTS]
+        given, documents = documents, documents[:_MANY_DOCUMENTS]
         if self._tenant_joins.is_used:
             sizes = list(accumulate(len(each.payload or b"") for each in documents))
             documents = documents[: bisect_left(sizes, _JOINED_BYTES) + 1]
             join = self._tenant_joins.joiner(documents, self._suspender.withhold)
         private = {stream for stream in {each.stream for each in documents} if self._tenants.owner_of(stream).tenant_id}
-        count = size = 0
-        while count < len(documents) and size < _UNWRITTEN_SIZE:
-            has_results = join is not None or self._fair.has_transformations
-            step = max(1, min(self._fair.shares // 3, _FEW_DOCUMENTS)) if has_results else len(documents)
-            some = documents[count : count + step]
-            # A tenant's notices must not move the watermark of the operator's joins.
-            matches = self._fair([each for each in some if each.stream not in private] if private else some)
-            if private:
-                matches.extend(self._fair_notices([each for each in some if each.stream in private]))
-            shared.extend(matches)
-            size += matches.size()
-            if join is not None:
-                joined.extend(matches := join(count, count + len(some)))
-                size += matches.size()
-            count += len(some)
+        count = matched = size = 0  # `matched` documents have passed the shared index, and `count` the joins too
+        if self._ahead is not None:
+            (matched, shared), self._ahead = self._ahead, None
+        can_split = True
+        while count < len(documents) and (size < _UNWRITTEN_SIZE or (count < matched and not can_split)):
+            if count == matched:
+                limit = _UNWRITTEN_SIZE - size if join is not None or self._fair.has_transformations else None
+                more, matches = self._match_shared(documents[count:], private, limit)
+                matched, size = matched + more, size + matches.size()
+                # What the operator's joins make cannot be split by document, but they get few documents at a time.
+                can_split = not (matches.notifications or matches.derived)
+                shared.extend(matches)
+            if join is None:
+                count = matched
+            else:
+                end, few = min(matched, len(documents)), documents_at_once(self._fair.shares)
+                more, matches = join(count, end, _UNWRITTEN_SIZE, few)
+                count, size = count + more, size + matches.size()
+                joined.extend(matches)
+        if count < matched:
+            self._ahead = (matched - count, shared.split_off(given[count:matched]))
         return count, shared, joined
+
+    def _match_shared(
+        self, documents: Sequence[Document], private: Container[str | None], size_limit: int | None
+    ) -> tuple[int, Matches]:
+        """Match the first documents with the shared index; returns how many, and their matches."""
+        # A tenant's notices, whose streams are `private`, must not move the watermark of the operator's joins.
+        is_private = documents[0].stream in private
+        if private:
+            documents = list(takewhile(lambda each: (each.stream in private) == is_private, documents))
+        matches = (self._fair_notices if is_private else self._fair)(documents, size_limit)
+        return len(documents) - matches.postponed, matches
 
     def _withhold(self, due: dict[str, str]) -> None:
         self._suspender.withhold(due)

@@ -11,12 +11,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cache
 
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Reception
+from sardonyx.joins.session import Reception, join_in_step
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.join_engine import JoinEngine
@@ -24,7 +23,7 @@ from sardonyx.service.quotas import within
 from sardonyx.service.tenants.admission import Extent
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
-from sardonyx.store.join_state import AddJoins, JoinMemory, spans
+from sardonyx.store.join_state import AddJoins, JoinMemory
 from sardonyx.store.matching import BrokerMatcher, Matches
 from sardonyx.store.reading import history
 from sardonyx.store.scope import prefix_in
@@ -149,39 +148,39 @@ class TenantJoins(JoinMemory):
 
     def joiner(
         self, documents: Sequence[Document], withhold: Callable[[dict[str, str]], None]
-    ) -> Callable[[int, int], Matches]:
+    ) -> Callable[[int, int, int, int], tuple[int, Matches]]:
         """A function that joins some new documents, from one position up to another; call it for consecutive ranges.
 
-        Routing and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or
-        `repair` must follow. `withhold` is that of `FairMatcher`.
+        The function also takes the two limits of `join_in_step`, and returns how many documents it has joined. Routing
+        and converting to Arrow cost mostly per call, so they are done here for all documents. `commit` or `repair` must
+        follow. `withhold` is that of `FairMatcher`.
         """
-        readers: dict[int, list[str]] = {}
-        for prefix, positions in self._route(documents).items():
+        routes = self._route(documents)
+        prefixes, readers = list(routes), [list[int]() for _ in documents]
+        for number, positions in enumerate(routes.values()):
             for at in positions:
-                readers.setdefault(at, []).append(prefix)
-        arrived = self._reception.receive(documents, datetime.now(UTC)) if readers else None
+                readers[at].append(number)
+        engines = [self._engines[prefix] for prefix in prefixes]
+        sessions = [(each.broker._session, each.broker.index) for each in engines]
+        arrived = self._reception.receive(documents, datetime.now(UTC)) if routes else None
         places = {each.document_id: at for at, each in enumerate(documents)}
 
-        def join(start: int, end: int) -> Matches:
-            found, routes = Matches(), defaultdict[str, list[int]](list)
-            if arrived is None:
-                return found
-            for at in range(start, end):
-                for prefix in readers.get(at, ()):
-                    routes[prefix].append(at)
-            part = cache(arrived.slice) if len(routes) > 1 else arrived.slice
-            for prefix in sorted(routes):
-                self._uncommitted.add(prefix)
-                engine = self._engines[prefix]
-                for span in spans(routes[prefix]):
-                    if (matches := engine.publish(part(*span))) is not None:
-                        named = (places.get(each.document_id, end) for each in matches.notifications)
-                        matches.mark_earlier(engine.broker, [documents[at] for at in named if at < end])
-                        due: dict[str, str] = {}
-                        matches.letters = [self._strike(engine, each, due) for each in matches.letters]
-                        withhold(due)
-                        found.extend(matches)
-            return found
+        def join(start: int, end: int, size_limit: int, follow_up_limit: int) -> tuple[int, Matches]:
+            found, own = Matches(), readers[start:end]
+            if arrived is None or not any(own):
+                return end - start, found
+            self._uncommitted.update(prefixes[number] for number in set().union(*own))
+            count, answers = join_in_step(sessions, own, arrived.slice(start, end), size_limit, follow_up_limit)
+            for number, joined in answers.items():
+                engine = engines[number]
+                if (matches := engine.complete(joined)) is not None:
+                    named = (places.get(each.document_id, end) for each in matches.notifications)
+                    matches.mark_earlier(engine.broker, [documents[at] for at in named if at < start + count])
+                    due: dict[str, str] = {}
+                    matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+                    withhold(due)
+                    found.extend(matches)
+            return count, found
 
         return join
 

@@ -86,19 +86,19 @@ class FairMatcher:
             self._transformations = (generation, self._broker.index.stats().get("transformations", 0))
         return self._transformations[1] > 0
 
-    def __call__(self, documents: Sequence[Document]) -> Matches:
-        """Match documents with distinct ids."""
+    def __call__(self, documents: Sequence[Document], size_limit: int | None = None) -> Matches:
+        """Match documents with distinct ids; with `size_limit` (see `BrokerMatcher`), the last may be `postponed`."""
         if not self._tenants:
-            return self._match(documents)
+            return self._match(documents, 1, size_limit)
         if self._generation != self._broker.generation:
             self._chunk, self._generation = _SMALLEST_CHUNK, self._broker.generation
         found, start = Matches(), 0
         while chunk := documents[start : start + self._chunk]:
-            start += len(chunk)
-            matches = self._match(chunk, self.shares)
+            matches = self._match(chunk, self.shares, size_limit)
+            chunk = chunk[: len(chunk) - matches.postponed]
             if matches.letters and any(letter.kind == "cost_limit" for letter in matches.letters):
                 self._chunk, self._calm = _SMALLEST_CHUNK, 0
-                self._settle(matches, chunk)
+                chunk = chunk[: self._settle(matches, chunk, size_limit)]
             else:
                 self._chunk, self._calm = min(2 * self._chunk, _LARGEST_CHUNK), self._calm + len(chunk)
                 if self._calm >= self._patience:
@@ -106,10 +106,18 @@ class FairMatcher:
             if len(chunk) == len(documents):
                 return matches
             found.extend(matches)
+            start += len(chunk)
+            if size_limit is not None and (matches.postponed or (size_limit := size_limit - matches.size()) <= 0):
+                break
+        found.postponed = len(documents) - start
         return found
 
-    def _settle(self, matches: Matches, chunk: Sequence[Document]) -> None:
-        """Replace the letters of the first pass by what their owners' budgets decide."""
+    def _settle(self, matches: Matches, chunk: Sequence[Document], size_limit: int | None) -> int:
+        """Replace the letters of the first pass by what their owners' budgets decide.
+
+        Returns how many documents remain in the matches: once the new results reach `size_limit`, the later
+        documents are taken out.
+        """
         documents = {each.document_id: each for each in (*matches.derived, *chunk)}
         undecided: dict[str, list[DeadLetter]] = {}
         letters: list[DeadLetter] = []
@@ -117,6 +125,7 @@ class FairMatcher:
             is_open = letter.kind == "cost_limit" and letter.subscription_id and letter.document_id in documents
             (undecided.setdefault(str(letter.document_id), []) if is_open else letters).append(letter)
         notifications, was_only_crowded = list(matches.notifications), bool(undecided)
+        later: Sequence[Document] = ()
         for name, own in undecided.items():
             results, left = self._decide(documents[name], own)
             letters += left
@@ -124,13 +133,21 @@ class FairMatcher:
             if name in matches.ids:
                 matches.ids[name] = [*matches.ids[name], *results]
                 matches.results[name] |= {who: text for who, text in results.items() if text is not None}
+                if (
+                    size_limit is not None
+                    and (size_limit := size_limit - sum(map(len, filter(None, results.values())))) <= 0
+                ):
+                    later = chunk[chunk.index(documents[name]) + 1 :]
+                    break
             else:
                 ids, stream = self._broker.notification_ids, documents[name].stream
                 notifications += [Notification(name, who, ids.make(name, who, stream), results[who]) for who in results]
         matches.letters, matches.notifications = letters, notifications
+        matches.split_off(later)
         if was_only_crowded and self._generation == self._broker.generation:
             self._shares = max(1, self._shares // 4)
             self._patience = min(2 * self._patience, 1024 * _CALM_DOCUMENTS)
+        return len(chunk) - len(later)
 
     def _decide(self, document: Document, letters: list[DeadLetter]) -> tuple[dict[str, str | None], list[DeadLetter]]:
         """The subscriptions that match after all, with their results, and the letters that remain."""

@@ -31,16 +31,56 @@ pub fn process_documents<W, T: Send>(
     process: impl Fn(&mut W, &Document, Option<&str>) -> T + Sync,
     give_back: impl Fn(W) + Sync,
 ) -> Vec<Result<T, DocumentError>> {
+    process_first_documents(documents, limits, threads, None, worker, process, give_back)
+}
+
+/// A bound on the size of the outcomes of one batch, in any unit.
+#[derive(Debug)]
+pub struct SizeLimit {
+    limit: usize,
+    size: AtomicUsize,
+}
+
+impl SizeLimit {
+    /// Nothing is used yet. The first document is processed even if the limit is zero.
+    pub fn new(limit: usize) -> SizeLimit {
+        SizeLimit { limit: limit.max(1), size: AtomicUsize::new(0) }
+    }
+
+    /// Counts the outcome of a document.
+    pub fn add(&self, size: usize) {
+        self.size.fetch_add(size, Ordering::Relaxed);
+    }
+
+    /// The sum of what was counted.
+    pub fn size(&self) -> usize {
+        self.size.load(Ordering::Relaxed)
+    }
+}
+
+/// As [`process_documents`], but no further document is begun once `process` has added enough to `size_limit`. The
+/// outcomes are those of the first documents, and exceed the limit by at most one outcome for each thread.
+pub fn process_first_documents<W, T: Send>(
+    documents: &[DocumentInput<'_>],
+    limits: &Limits,
+    threads: usize,
+    size_limit: Option<&SizeLimit>,
+    worker: impl Fn() -> W + Sync,
+    process: impl Fn(&mut W, &Document, Option<&str>) -> T + Sync,
+    give_back: impl Fn(W) + Sync,
+) -> Vec<Result<T, DocumentError>> {
     let next = AtomicUsize::new(0);
+    // Every document that is taken is processed, so that the outcomes have no gap.
+    let taken = if size_limit.is_some() { 1 } else { CHUNK };
     let read = |parser: &mut Parser| {
         let mut own = worker();
         let mut done: Vec<(usize, Result<T, DocumentError>)> = Vec::new();
-        loop {
-            let start = next.fetch_add(CHUNK, Ordering::Relaxed);
+        while size_limit.is_none_or(|own| own.size() < own.limit) {
+            let start = next.fetch_add(taken, Ordering::Relaxed);
             if start >= documents.len() {
                 break;
             }
-            for (number, input) in documents.iter().enumerate().skip(start).take(CHUNK) {
+            for (number, input) in documents.iter().enumerate().skip(start).take(taken) {
                 let mut answer = |document: &mut Document| {
                     document.set_now(input.now);
                     process(&mut own, document, input.stream)

@@ -16,7 +16,7 @@ use sardonyx_core::budget::Budget;
 use sardonyx_core::document::{Document, Locator, Parsed, Source};
 use sardonyx_core::fields::{self, Record};
 use sardonyx_core::index::Snapshot;
-use sardonyx_core::matcher::{DocumentInput, Failure, Matches, process_documents};
+use sardonyx_core::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
 use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;
 use sardonyx_core::transform::error::TransformError;
@@ -75,6 +75,23 @@ fn add_failures(document: u32, matches: &Matches, snapshot: &Snapshot, errors: &
         let id = snapshot.segments[failure.segment].segment.ids().get(failure.subscription);
         errors.add(document, Some(id), &failure.error.into());
     }
+}
+
+/// What a notification counts in the size of an answer, apart from its result; a failure counts twice for its message.
+pub(crate) const ROW_SIZE: usize = 100;
+
+/// Roughly the bytes of the notifications and dead letters of a document, with a copy of a result for each recipient.
+fn size_of_answer(
+    matches: &Matches,
+    transformed: &[Transformed],
+    transformations: &transform::Snapshot,
+    stream: Option<&str>,
+) -> usize {
+    let made = transformations.segments.iter().zip(transformed).map(|(part, own)| {
+        let results: usize = own.recipients(part, stream).map(|(_, at)| ROW_SIZE + own.results[at].text.len()).sum();
+        results + 2 * ROW_SIZE * own.failed(part, stream).count()
+    });
+    ROW_SIZE * (matches.len() + 2 * matches.failures.len()) + made.sum::<usize>()
 }
 
 /// The error of a call that cannot go on without a subscription.
@@ -241,6 +258,8 @@ impl Index {
         Ok((table.finish(threads).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?, kept))
     }
 
+    /// The tables of matches, errors and targets, and how many rows they cover: all, unless `size_limit` is reached.
+    #[allow(clippy::too_many_arguments)] // they are Python's
     pub(super) fn match_inputs(
         &self,
         view: &View,
@@ -249,15 +268,17 @@ impl Index {
         matcher: Matcher,
         sharing: u64,
         Also { routing, fields }: Also<'_>,
-    ) -> Result<Vec<RecordBatch>, Failed> {
+        size_limit: Option<&SizeLimit>,
+    ) -> Result<(Vec<RecordBatch>, usize), Failed> {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
         let present = present(rows);
-        let outcomes = process_documents(
+        let outcomes = process_first_documents(
             &present,
             &self.limits.document,
             threads,
+            size_limit,
             || {
                 let router = routes.as_ref().map(|(routing, snapshot)| routing.worker(snapshot));
                 (
@@ -272,7 +293,11 @@ impl Index {
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
                 let record = fields.zip(reader.as_mut()).map(|(fields, own)| fields.read(own, document, limits));
-                (matches, transformations.transform(transformers, document, limits), wanted, record)
+                let transformed = transformations.transform(transformers, document, limits);
+                if let Some(size_limit) = size_limit {
+                    size_limit.add(size_of_answer(&matches, &transformed, transformations, stream));
+                }
+                (matches, transformed, wanted, record)
             },
             |(worker, transformers, router, reader)| {
                 if let Some((fields, own)) = fields.zip(reader) {
@@ -286,7 +311,9 @@ impl Index {
             },
         );
         let mut results = ResultTable::default();
-        self.documents.fetch_add(present.len() as u64, Ordering::Relaxed);
+        self.documents.fetch_add(outcomes.len() as u64, Ordering::Relaxed);
+        let mut present_rows = rows.iter().enumerate().filter(|(_, row)| matches!(row, Row::Present(_)));
+        let rows = present_rows.nth(outcomes.len()).map_or(rows, |(first_left, _)| &rows[..first_left]);
         let mut table = MatchTable::new(snapshot);
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
         let mut records = fields.map(|fields| FieldTable::new(fields.fields(), rows.len()));
@@ -331,6 +358,6 @@ impl Index {
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
         tables.extend(records.map(FieldTable::finish).transpose().map_err(arrow_error)?.into_iter().flatten());
-        Ok(tables)
+        Ok((tables, rows.len()))
     }
 }
