@@ -17,7 +17,7 @@ from benchmarks.measure import Figure, machine, write
 
 BENCHMARKS = {
     "mixed": "100,000 filters of nine everyday shapes, some of which match, on six corpora beside pugixml",
-    "corpora": "parsing and 100,000 equalities that do not match on six corpora, beside the parse of pugixml and simdxml",
+    "corpora": "100,000 equalities that do not match on six corpora, beside the parse of pugixml and simdxml",
     "events": "10 to 100,000 subscriptions of two equalities, beside Event Ruler, pugixml and simdxml",
     "rules": "the 1,785 business rules of EN 16931 as xpath3 filters, beside SaxonC running them as one stylesheet",
     "keywords": "100,000 subscriptions of words, patterns or dates on real feed items, against plain contains",

@@ -20,7 +20,7 @@ from benchmarks.data import REAL_CORPORA, corpus, repeated
 from benchmarks.measure import Figure
 from sardonyx import Broker
 
-__all__ = ["SHAPES", "Workload", "run", "workload"]
+__all__ = ["SHAPES", "Workload", "require_naive_answers", "run", "workload"]
 
 SHAPES = (
     "//{a.parent}[{a.path} = '{a.text}']",
@@ -135,7 +135,7 @@ def workload(documents: Sequence[bytes], count: int, seed: int = 1) -> Workload:
     return made
 
 
-def _require_naive_answers(made: Workload, documents: Sequence[bytes], answers: Sequence[Sequence[int]]) -> None:
+def require_naive_answers(made: Workload, documents: Sequence[bytes], answers: Sequence[Sequence[int]]) -> None:
     """Ask the naive matcher about some 20 documents: the plausible filters, those found, and 1 % of the rest."""
     sample = range(0, len(documents), max(1, len(documents) // 20))
     numbers = {*made.plausible, *range(0, len(made.queries), 100), *(number for at in sample for number in answers[at])}
@@ -167,7 +167,7 @@ def run(full: bool, against: str | None = None) -> Iterator[Figure]:
                 for label, python in pythons.items()
             }
             require_same_answers(matchers)
-            _require_naive_answers(made, documents, matchers[_OURS].answers)
+            require_naive_answers(made, documents, matchers[_OURS].answers)
             yield Figure(title, "matches of a document", fmean(map(len, matchers[_OURS].answers)), "subscriptions")
             yield Figure(title, "Sardonyx, peak memory", matchers[_OURS].peak_megabytes(), "MB")
             contenders: dict[str, Local | Process] = {

@@ -9,14 +9,17 @@ from importlib import import_module
 from pathlib import Path
 from types import SimpleNamespace
 
+import pyarrow as pa
 import pytest
-from benchmarks import contenders, corpora, endpoints, events, joins, relational, transformations
+from benchmarks import contenders, corpora, endpoints, events, joins, mixed, relational, transformations
 from benchmarks.__main__ import BENCHMARKS
 from benchmarks.measure import Figure, median_ms, write
 from benchmarks.peers.lxml_loop import LxmlLoop
 from benchmarks.peers.sql_plans import MODELLED, PLANS
 from benchmarks.population import bare_parse_ms, time_population
 from benchmarks.quotes import Quotes
+
+from sardonyx import Broker
 
 pytestmark = pytest.mark.slow
 
@@ -165,3 +168,20 @@ def test_contenders_are_compared_by_their_answers() -> None:
 def test_the_filters_of_a_corpus_reach_its_leaves() -> None:
     document = b"<a xmlns='urn:a'><b xmlns=''>value 1</b><c>x</c><c>value 2</c><d/></a>"
     assert LxmlLoop(*corpora.leaf_filters([document], 4)).match(document) == [1, 2]
+
+
+def test_the_mixed_filters_have_every_shape_and_few_constants_of_the_documents() -> None:
+    documents = [f"<r xmlns='urn:r'><i><t>Title  {at}</t><p v='{at}.5'/></i></r>".encode() for at in range(5)]
+    made = mixed.workload(documents, 9_000)
+    assert made == mixed.workload(documents, 9_000)
+    assert 40 < len(made.plausible) < 110
+    broker = Broker()
+    rows = [{"id": str(at), "query": query, "ignore_namespaces": True} for at, query in enumerate(made.queries)]
+    assert not broker.register_many(pa.Table.from_pylist(rows)).refused
+    answers = [list(map(int, found)) for found in broker.match_batch(documents).ids()]
+    matching = {number for found in answers for number in found}
+    assert matching <= set(made.plausible)
+    assert {number % len(mixed.SHAPES) for number in matching} == set(range(len(mixed.SHAPES)))
+    mixed.require_naive_answers(made, documents, answers)
+    with pytest.raises(AssertionError, match="the naive matcher disagrees"):
+        mixed.require_naive_answers(made, documents, [found[1:] for found in answers])
