@@ -45,25 +45,32 @@ pub fn substring(text: &str, first: f64, end: f64) -> Range<usize> {
 
 /// `normalize-space`: white space trimmed, and each run of it made one space.
 pub fn normalize_space(text: Text<'_>) -> Text<'_> {
+    let mut normal = String::new();
+    normalize_space_into(&text, &mut normal).map_or_else(|| normal.into(), |part| text.slice(part))
+}
+
+/// The part of a text that is its `normalize-space`. If no part is, appends the result to `normal` and returns `None`.
+#[inline]
+pub fn normalize_space_into(text: &str, normal: &mut String) -> Option<Range<usize>> {
     let start = text.bytes().take_while(|byte| is_space(*byte)).count();
-    let trimmed = trim(&text[start..]);
-    let bytes = trimmed.as_bytes();
+    let mut rest = trim(&text[start..]);
+    let bytes = rest.as_bytes();
     // Without early exits, so that it is vectorised. No other byte up to the space occurs in XML.
-    let is_irregular = bytes
-        .iter()
-        .zip(bytes.iter().skip(1))
-        .fold(false, |found, (byte, next)| found | (*byte < b' ') | ((*byte == b' ') & (*next == b' ')));
+    let mut is_irregular = false;
+    for (byte, next) in bytes.iter().zip(bytes.get(1..).unwrap_or_default()) {
+        is_irregular |= (*byte < b' ') | ((*byte == b' ') & (*next == b' '));
+    }
     if !is_irregular {
-        return text.slice(start..start + trimmed.len());
+        return Some(start..start + rest.len());
     }
-    let mut normal = String::with_capacity(trimmed.len());
-    for word in trimmed.split(SPACES).filter(|word| !word.is_empty()) {
-        if !normal.is_empty() {
-            normal.push(' ');
-        }
-        normal.push_str(word);
+    normal.reserve(rest.len());
+    while let Some(end) = rest.bytes().position(is_space) {
+        normal.push_str(&rest[..end]);
+        normal.push(' ');
+        rest = trim(&rest[end..]);
     }
-    normal.into()
+    normal.push_str(rest);
+    None
 }
 
 /// `translate`: each character of `from` replaced by the one at its place in `to`, or removed if there is none.

@@ -4,8 +4,9 @@
 //! element's children finds the nodes of all of them, and a child that is missing costs nothing.
 
 use super::bits::numbers;
+use super::probes::Searches;
 use crate::document::{Document, NodeId, NodeKind};
-use crate::library::{Text, text};
+use crate::library::text;
 use crate::paths::{Class, StateId};
 use crate::xpath::ast::{Axis, Expr, Function, NONE, NodeTest, PathStart, Query};
 use crate::xpath::axes::passes;
@@ -83,31 +84,31 @@ impl Conversions {
     }
 
     /// The converted text, which is a part of `text` or lies in `buffer`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn apply<'t>(&self, text: &'t str, buffer: &'t mut String) -> &'t str {
         match self.0[..] {
             [] => text,
             [function] => convert(function, text, buffer),
-            [ref inner @ .., function] => {
-                let mut converted = text.to_owned();
-                for function in inner {
-                    converted = convert(*function, &converted, buffer).to_owned();
-                }
-                *buffer = convert(function, &converted, buffer).to_owned();
-                buffer
-            }
+            _ => self.apply_all(text, buffer),
         }
+    }
+
+    #[inline(never)]
+    fn apply_all<'t>(&self, text: &str, buffer: &'t mut String) -> &'t str {
+        *buffer = self.0.iter().fold(text.to_owned(), |text, function| convert(*function, &text, buffer).to_owned());
+        buffer
     }
 }
 
-#[inline]
+#[inline(always)]
 fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t str {
     buffer.clear();
     match function {
-        Function::NormalizeSpace => match text::normalize_space(Text::Borrowed(text)) {
-            Text::Borrowed(normal) => return normal,
-            Text::Shared(normal) => buffer.push_str(&normal),
-        },
+        Function::NormalizeSpace => {
+            if let Some(part) = text::normalize_space_into(text, buffer) {
+                return &text[part];
+            }
+        }
         Function::LowerCase => text::push_lower_case(buffer, text),
         Function::UpperCase => *buffer = text::upper_case(text),
         Function::Fold => *buffer = text::fold(text),
@@ -125,12 +126,15 @@ pub(super) struct Reader {
     pub(super) conversions: Conversions,
     /// Whether the value can hit a posting where the path has no node.
     pub(super) reads_missing: bool,
+    /// The flags of the state, and its searches. Most values need nothing else of their state.
+    pub(super) flags: u8,
+    pub(super) searches: Searches,
 }
 
 /// Up to [`MAX_PATHS`] paths from the nodes of one state, with their readers. Sets of paths are bits.
 #[derive(Debug, Default)]
 pub(super) struct ChildTexts {
-    paths: Vec<(ChildPath, SmallVec<[Reader; 3]>)>,
+    paths: Vec<(ChildPath, Vec<Reader>)>,
     /// For each class of children, the paths whose first step it passes, or [`UNKNOWN`].
     by_class: Vec<u64>,
     /// The paths without steps, and those that begin with an attribute and with a child.
@@ -215,7 +219,7 @@ impl ChildTexts {
         }
         self.missed |= u64::from(reader.reads_missing) << number;
         if number == self.paths.len() {
-            self.paths.push((path, SmallVec::new()));
+            self.paths.push((path, Vec::new()));
         }
         self.paths[number].1.push(reader);
     }
@@ -283,7 +287,7 @@ impl ChildTexts {
         }
     }
 
-    /// Bytes in use.
+    /// Bytes in use, without the readers.
     #[inline]
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<Self>() + size_of_val(&self.paths[..]) + size_of_val(&self.by_class[..])

@@ -2,7 +2,7 @@
 
 use super::bits::BitSet;
 use super::child_texts::{ChildTexts, Reached, Reader, Tree, child_text};
-use super::postings::{Index, Walker};
+use super::postings::{Accepts, Index, Walker};
 use super::probes::Probe;
 use crate::budget::Budget;
 use crate::document::NodeId;
@@ -148,7 +148,11 @@ impl Walker {
                 plan.child_texts.push(ChildTexts::default());
                 plan.child_texts.len() - 1
             });
-            plan.child_texts[at].add(path, Reader { number, state, conversions, reads_missing });
+            let Accepts { flags, searches, .. } = self.paths.attached(state);
+            let reader =
+                Reader { number, state, conversions, reads_missing, flags: *flags, searches: searches.clone() };
+            plan.child_texts[at].add(path, reader);
+            self.paths.charge(size_of::<Reader>());
         }
         let texts: usize = plan.child_texts.iter().map(ChildTexts::memory_bytes).sum();
         self.paths.charge(size_of::<Plan>() + size_of_val(&plan.evaluated[..]) + texts);
@@ -178,7 +182,8 @@ impl Walker {
         texts.reach(&Tree { document, symbols, element_classes, attribute_classes }, node, reached);
         self.paths.charge(texts.memory_bytes() - before);
         let mut short_costs = reached.visited;
-        texts.read(document, reached, |Reader { number, state, conversions, .. }, text| {
+        texts.read(document, reached, |reader, text| {
+            let Reader { number, state, conversions, .. } = reader;
             let length = text.len() as u64;
             let converting = if conversions.is_empty() { 0 } else { length / CONVERTED_BYTES_OF_A_UNIT };
             let cost = 1 + length / BYTES_OF_A_UNIT + converting;
@@ -189,14 +194,31 @@ impl Walker {
             } else {
                 return self.give_up(*state);
             }
-            let is_equality = self.arrive(*state, node) & flags::PROBES == flags::STRING_EQUAL;
-            if !(is_equality && conversions.exceeds(text, index.view.longest_string())) {
-                let value = conversions.apply(text, buffer);
-                self.look_up(index, &Probe { state: *state, node, last: None, value, number: None });
-            }
+            self.read_text(index, reader, node, text, buffer);
         });
         self.computing.charge_all(short_costs, budget);
         self.computing.scratch = Some(scratch);
+    }
+
+    /// Converts a text, and looks it up as a value of a node.
+    #[inline(always)]
+    fn read_text(&mut self, index: &Index<'_>, reader: &Reader, node: NodeId, text: &str, buffer: &mut String) {
+        let Reader { state, ref conversions, reads_missing, flags: kinds, ref searches, .. } = *reader;
+        if reads_missing || kinds & (flags::NUMBER_EQUAL | flags::RANGE) != 0 {
+            self.arrive(state, node);
+            let value = conversions.apply(text, buffer);
+            return self.look_up(index, &Probe { state, node, last: None, value, number: None });
+        }
+        // No posting asks whether the value exists, so that the node need not arrive in the state.
+        if kinds & flags::PATTERN == 0 && conversions.exceeds(text, index.view.longest_string()) {
+            return;
+        }
+        let value = conversions.apply(text, buffer);
+        if kinds & flags::STRING_EQUAL != 0 {
+            self.values.add_computed(index, state, node, value);
+        }
+        self.values.search(index, searches, (state, node), value, true);
+        self.hit_if_many(index);
     }
 
     /// Notes down that the value of a state costs too much.

@@ -261,6 +261,12 @@ impl<'a> Decider<'a> {
         self.out.rows.candidates += walker.found.rows;
         self.out.rows.decided += walker.found.rows;
         for run in without_posting(&predicates, walker) {
+            if run.is_settled() && self.tally.is_none() {
+                self.out.rows.candidates += run.rows().len() as u64;
+                self.out.rows.decided += run.rows().len() as u64;
+                append(&mut self.out.satisfied, view.subscriptions_of_rows(run.rows()));
+                continue;
+            }
             let (test, _) = Test::new(run, &predicates, &view);
             if !test.passes(&walker.hit) {
                 self.out.rows.guarded += 1;

@@ -9,39 +9,41 @@ use super::routing::SegmentTargets;
 use crate::budget::Budget;
 use crate::document::{Document, NodeId, NodeKind};
 use crate::index::{Computed, Segment, View};
-use crate::paths::{Class, DEAD, PathCache, StateId, Trie, TrieNode};
+use crate::paths::{Class, DEAD, Edge, PathCache, StateId, Trie, TrieNode};
 use crate::predicates::{NO_POSTING, PatternSets, Posting, PredicateIndex, RangeList, Strings, flags};
 use crate::xpath::evaluate::Evaluator;
 use crate::xpath::symbols::DocumentSymbols;
 use std::hint::select_unpredictable;
 use std::sync::OnceLock;
 
-/// What the matcher keeps with each state of the path DFA.
+/// What the matcher keeps with each state of the path DFA. What every node reads comes first, in one cache line.
 #[derive(Debug, Default)]
+#[repr(C, align(64))]
 pub(super) struct Accepts {
     /// Document in which this state was met last, and the last in which it was met again.
     pub(super) stamp: u64,
     again: u64,
-    /// Existence postings of paths whose uniqueness matters.
-    anchors: Box<[Posting]>,
     /// Existence postings of paths whose places matter, and, for the document of the stamp, where they are noted down.
     wanted_lists: Source,
     hit_nodes: ListId,
-    /// What the paths' existence leads to.
-    exists: LeadRanges,
-    /// Trie nodes with probes.
-    pub(super) probed: Box<[TrieNode]>,
-    /// The string constants that values are searched for.
-    pub(super) searches: Searches,
-    /// Range lists, and the least and the greatest number seen in the document of the stamp.
-    ranges: Box<[u32]>,
-    pub(super) numbers: Option<(f64, f64)>,
-    /// The last node of those that were searched for string constants in the document of the stamp.
-    pub(super) scanned: NodeId,
-    /// How values are computed at the nodes of this state, once a node has needed it.
-    pub(super) computed: Option<Box<Plan>>,
     /// Union of the nodes' flags.
     pub(super) flags: u8,
+    /// How values are computed at the nodes of this state, once a node has needed it.
+    pub(super) computed: Option<Box<Plan>>,
+    /// The least and the greatest number seen in the document of the stamp.
+    pub(super) numbers: Option<(f64, f64)>,
+    /// Existence postings of paths whose uniqueness matters.
+    anchors: Box<[Posting]>,
+    /// What the paths' existence leads to.
+    exists: LeadRanges,
+    /// The last node of those that were searched for string constants in the document of the stamp.
+    pub(super) scanned: NodeId,
+    /// The string constants that values are searched for.
+    pub(super) searches: Searches,
+    /// Trie nodes with probes.
+    pub(super) probed: Box<[TrieNode]>,
+    /// Range lists.
+    ranges: Box<[u32]>,
 }
 
 /// The parts of a segment that matching reads, looked up once.
@@ -72,6 +74,8 @@ pub(super) struct Walker {
     pub(super) element_classes: Vec<Class>,
     pub(super) attribute_classes: Vec<Class>,
     open: Vec<StateId>,
+    /// The kinds of nodes that no path leads to, as bits; 0 before the first document.
+    skipped_kinds: u8,
     /// Nodes whose values are still to be looked up.
     pub(super) probes: Vec<(StateId, NodeId)>,
     pub(super) values: Values,
@@ -105,6 +109,7 @@ impl Walker {
             element_classes: Vec::new(),
             attribute_classes: Vec::new(),
             open: Vec::new(),
+            skipped_kinds: 0,
             probes: Vec::with_capacity(PROBE_BATCH),
             values: Values::default(),
             leads: Leads::default(),
@@ -155,12 +160,15 @@ impl Walker {
         if self.paths.attached(start).flags & flags::COMPUTED != 0 {
             self.compute(index, start, 0, &mut source);
         }
-        let nodes = document.nodes();
+        if self.skipped_kinds == 0 {
+            self.skipped_kinds = skipped_kinds(&index.trie);
+        }
+        let (nodes, skipped_kinds) = (document.nodes(), self.skipped_kinds);
         let mut at = 1;
         while at < nodes.len() {
             let node = &nodes[at];
             let depth = node.depth as usize;
-            if matches!(node.kind, NodeKind::Comment | NodeKind::ProcessingInstruction) {
+            if skipped_kinds >> node.kind as u8 & 1 != 0 {
                 at += 1;
                 continue;
             }
@@ -307,6 +315,13 @@ impl Walker {
         let cached = self.found.candidates.iter().map(|numbers| self.leads.candidates(numbers.clone()));
         cached.chain(std::iter::once((&self.carried.0[..], &self.carried.1[..])))
     }
+}
+
+/// The kinds of nodes that no edge of a trie consumes, as bits.
+#[cold]
+fn skipped_kinds(trie: &Trie<'_>) -> u8 {
+    let text = u8::from(!trie.edges.contains(&Edge::TEXT)) << NodeKind::Text as u8;
+    text | 1 << NodeKind::Comment as u8 | 1 << NodeKind::ProcessingInstruction as u8
 }
 
 /// For each range list that a document meets, the number that satisfies most of its constants.

@@ -8,11 +8,12 @@ use super::leads::LeadRanges;
 use super::postings::{Index, Walker};
 use crate::document::{Document, NodeId};
 use crate::paths::{StateId, TrieNode};
-use crate::predicates::{FoundString, PatternSets, Patterns, Posting, ProbeKind, constant_key, flags};
+use crate::predicates::{Lookup, PatternSets, Patterns, Posting, ProbeKind, constant_key, flags};
 use crate::xpath::evaluate::number::to_number;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Values that are looked up together.
@@ -22,7 +23,7 @@ pub(super) const PROBE_BATCH: usize = 64;
 const PASSED_AT_ONCE: usize = 4096;
 
 /// The patterns that the values of one state are searched for, each with its kind of probe.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Searches(SmallVec<[(ProbeKind, Arc<Patterns>); 1]>);
 
 impl Searches {
@@ -75,9 +76,11 @@ pub(super) struct Values {
     /// Of the batch: the constants that values pass, and where what they hit is.
     passed: Vec<(StateId, NodeId, u64)>,
     found: Vec<u32>,
-    /// Of the batch: the values that may be string constants, and which they are.
-    strings: Vec<(StateId, NodeId)>,
-    found_strings: Vec<FoundString>,
+    /// Of the batch: the values of nodes that may be string constants.
+    strings: Vec<(StateId, NodeId, Lookup)>,
+    /// The same for computed values, which lie in `computed_bytes`.
+    computed: Vec<(StateId, NodeId, Lookup, Range<usize>)>,
+    computed_bytes: Vec<u8>,
 }
 
 impl Values {
@@ -86,30 +89,89 @@ impl Values {
         self.numbers.clear();
         self.hits.clear();
     }
+
+    /// Begins to look up a computed value among the string constants.
+    #[inline]
+    pub(super) fn add_computed(&mut self, index: &Index<'_>, state: StateId, node: NodeId, value: &str) {
+        if index.view.may_be_string(value) {
+            let start = self.computed_bytes.len();
+            self.computed_bytes.extend_from_slice(value.as_bytes());
+            self.computed.push((state, node, index.strings.begin(value.as_bytes()), start..start + value.len()));
+        }
+    }
+
+    /// Notes down the string constants that the computed values of the batch equal.
+    fn finish_computed(&mut self, index: &Index<'_>) {
+        for (state, node, lookup, bytes) in self.computed.drain(..) {
+            if let Some(string) = index.strings.finish(lookup, || &self.computed_bytes[bytes.clone()]) {
+                self.passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
+            }
+        }
+        self.computed_bytes.clear();
+    }
+
+    /// Notes down the string constants that the values of the batch's nodes equal.
+    fn finish_strings(&mut self, index: &Index<'_>, document: &Document) {
+        for (state, node, lookup) in self.strings.drain(..) {
+            if let Some(string) = index.strings.finish(lookup, || document.string_value(node).as_bytes()) {
+                self.passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
+            }
+        }
+    }
+
+    /// Notes down the constants that a value starts with, and, with `substrings`, those that it contains.
+    #[inline]
+    pub(super) fn search(
+        &mut self,
+        index: &Index<'_>,
+        searches: &Searches,
+        (state, node): (StateId, NodeId),
+        value: &str,
+        substrings: bool,
+    ) {
+        for (kind, patterns) in &searches.0 {
+            let mut pass = |constant| self.passed.push((state, node, constant_key(*kind, constant)));
+            if *kind == ProbeKind::StartsWith {
+                patterns.prefixes(value.as_bytes(), index.strings, pass);
+            } else if substrings {
+                patterns.scan(value.as_bytes(), index.strings, |constant, _| pass(constant));
+            }
+        }
+    }
 }
 
 impl Walker {
-    /// Looks up the values of the nodes that wait for it.
+    /// Looks up the values of the nodes that wait for it, and the computed values.
     pub(super) fn probe(&mut self, index: &Index<'_>, document: &Document) {
         let probes = std::mem::take(&mut self.probes);
         for (state, node) in &probes {
             let kinds = self.paths.attached(*state).flags;
             let value = document.string_value(*node);
             if kinds & flags::STRING_EQUAL != 0 && index.view.may_be_string(value) {
-                self.values.strings.push((*state, *node));
+                self.values.strings.push((*state, *node, index.strings.begin(value.as_bytes())));
             }
             if kinds & flags::PROBES & !flags::STRING_EQUAL != 0 {
                 let last = Some(document.node(*node).last);
                 self.constants(index, &Probe { state: *state, node: *node, last, value, number: None });
-            }
-            if self.values.passed.len() >= PASSED_AT_ONCE {
-                self.hit_passed(index);
+                self.hit_if_many(index);
             }
         }
         self.probes = probes;
         self.probes.clear();
-        self.strings(index, document);
+        self.values.finish_computed(index);
+        self.values.finish_strings(index, document);
         self.hit_passed(index);
+    }
+
+    /// Bounds what waits.
+    #[inline]
+    pub(super) fn hit_if_many(&mut self, index: &Index<'_>) {
+        if self.values.computed.len() >= PROBE_BATCH {
+            self.values.finish_computed(index);
+        }
+        if self.values.passed.len() >= PASSED_AT_ONCE {
+            self.hit_passed(index);
+        }
     }
 
     /// What the constants hit that values pass.
@@ -131,63 +193,32 @@ impl Walker {
         self.values.found.clear();
     }
 
-    /// Notes down the string constants that the values which may be some equal.
-    fn strings(&mut self, index: &Index<'_>, document: &Document) {
-        let Values { strings, found_strings, passed, .. } = &mut self.values;
-        let values = strings.iter().map(|(_, node)| document.string_value(*node));
-        index.strings.find_all(values, found_strings);
-        for ((state, node), found) in strings.drain(..).zip(found_strings) {
-            if let Some(string) = found.number() {
-                passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
-            }
-        }
-    }
-
-    /// Notes down that a value is a string constant.
-    fn pass_string(&mut self, state: StateId, node: NodeId, string: u32) {
-        self.values.passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
-    }
-
     /// Notes down what a computed value passes in a state.
     pub(super) fn look_up(&mut self, index: &Index<'_>, probe: &Probe<'_>) {
-        if self.paths.attached(probe.state).flags & flags::STRING_EQUAL != 0
-            && let Some(string) = index.view.find_string(probe.value)
-        {
-            self.pass_string(probe.state, probe.node, string);
+        if self.paths.attached(probe.state).flags & flags::STRING_EQUAL != 0 {
+            self.values.add_computed(index, probe.state, probe.node, probe.value);
         }
-        if self.paths.attached(probe.state).flags & flags::PROBES & !flags::STRING_EQUAL != 0 {
-            self.constants(index, probe);
-        }
-        if self.values.passed.len() >= PASSED_AT_ONCE {
-            self.hit_passed(index);
-        }
+        self.constants(index, probe);
+        self.hit_if_many(index);
     }
 
     /// Notes down what else a value passes in a state.
     fn constants(&mut self, index: &Index<'_>, probe: &Probe<'_>) {
         let Probe { state, node, last, value, number } = *probe;
         let kinds = self.paths.attached(state).flags;
-        let passed = &mut self.values.passed;
-        let mut pass = |kind: ProbeKind, constant: u32| passed.push((state, node, constant_key(kind, constant)));
         let is_asked = kinds & (flags::NUMBER_EQUAL | flags::RANGE) != 0;
         let number = number.unwrap_or_else(|| if is_asked { to_number(value) } else { f64::NAN });
         if kinds & flags::NUMBER_EQUAL != 0
             && let Some(constant) = index.predicates.number(number)
         {
-            pass(ProbeKind::NumberEqual, constant);
+            self.values.passed.push((state, node, constant_key(ProbeKind::NumberEqual, constant)));
         }
         if kinds & flags::PATTERN != 0 {
             let accepts = self.paths.attached(state);
             // What it contains may have been found in the value of a node around it. What it starts with is new.
             let is_scanned = last.is_some() && node <= accepts.scanned && kinds & flags::VALUE_PLACES == 0;
             accepts.scanned = last.unwrap_or(0).max(accepts.scanned);
-            for (kind, patterns) in &accepts.searches.0 {
-                if *kind == ProbeKind::StartsWith {
-                    patterns.prefixes(value.as_bytes(), index.strings, |constant| pass(*kind, constant));
-                } else if !is_scanned {
-                    patterns.scan(value.as_bytes(), index.strings, |constant, _| pass(*kind, constant));
-                }
-            }
+            self.values.search(index, &accepts.searches, (state, node), value, !is_scanned);
         }
         if kinds & flags::RANGE != 0 && !number.is_nan() {
             let seen = &mut self.paths.attached(state).numbers;

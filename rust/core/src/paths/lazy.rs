@@ -48,8 +48,7 @@ pub struct PathCache<T> {
     attached: Vec<T>,
     by_nodes: HashTable<StateId>,
     classes: HashMap<Input, Class, FixedState>,
-    /// The classes, as elements and as attributes, of names that pass no test but one of an expanded name, by
-    /// [`plain`].
+    /// The classes, as elements and as attributes, of names that pass at most one test, by [`plain`].
     plain: Vec<[Class; 2]>,
     inputs: Vec<Input>,
     text_class: Class,
@@ -151,7 +150,8 @@ impl<T> PathCache<T> {
         attributes.clear();
         for (name, expanded) in symbols.expanded.iter().enumerate() {
             let others = symbols.others(name);
-            let known = self.plain.get(plain(*expanded)).filter(|known| others.is_empty() && **known != [UNKNOWN; 2]);
+            let known =
+                plain(*expanded, others).and_then(|at| self.plain.get(at)).filter(|known| **known != [UNKNOWN; 2]);
             let [element, attribute] = match known {
                 Some(known) => *known,
                 None => self.both_classes(*expanded, others),
@@ -165,8 +165,7 @@ impl<T> PathCache<T> {
     fn both_classes(&mut self, expanded: Symbol, others: &[Symbol]) -> [Class; 2] {
         let tests = || std::iter::once(expanded).chain(others.iter().copied());
         let both = [EdgeKind::Element, EdgeKind::Attribute].map(|kind| self.class(kind, tests()));
-        if others.is_empty() {
-            let at = plain(expanded);
+        if let Some(at) = plain(expanded, others) {
             if self.plain.len() <= at {
                 self.bytes += (at + 1 - self.plain.len()) * size_of::<[Class; 2]>();
                 self.plain.resize(at + 1, [UNKNOWN; 2]);
@@ -307,9 +306,14 @@ impl<T> PathCache<T> {
     }
 }
 
-/// The place of a test of an expanded name; 0 is that of names without one.
-fn plain(expanded: Symbol) -> usize {
-    expanded.wrapping_add(1) as usize
+/// The place of the only test that a name passes; 0 is that of names that pass none. `None` if it passes several.
+#[inline]
+fn plain(expanded: Symbol, others: &[Symbol]) -> Option<usize> {
+    match *others {
+        [] => Some(expanded.wrapping_add(1) as usize),
+        [other] if expanded == NO_SYMBOL => Some(other as usize + 1),
+        _ => None,
+    }
 }
 
 /// Adds the gap nodes reachable without input and puts the set in order.

@@ -1,13 +1,14 @@
 //! Finds string constants in a text by their first bytes, their *gram*.
 //!
-//! A bit set of the grams' hashes rules out most positions of a text without a step that depends on the position before.
-//! At the other positions, the constants of the gram's bucket are searched in their sorted order.
+//! A blocked Bloom filter of the grams rules out most positions of a text, without a step that depends on the position
+//! before. At the other positions, the constants of the gram's bucket are searched in their sorted order.
 
 use super::Strings;
 
 /// No entry.
 const NONE: u32 = u32::MAX;
-/// A table has at least this many buckets, so that a few constants let few positions pass.
+/// Constants for each word of the filter, at most. A larger filter costs more in cache misses than it saves.
+const CONSTANTS_OF_A_BUCKET: usize = 4;
 const MIN_BUCKETS: usize = 8;
 /// Bytes of a constant that its entry holds.
 const HEAD: usize = 8;
@@ -18,7 +19,7 @@ struct Entry {
     head: u64,
     length: u32,
     constant: u32,
-    /// The entry of the longest constant that this constant starts with, or [`NONE`].
+    /// The entry of the longest constant in its bucket that this constant starts with, or [`NONE`].
     shorter: u32,
 }
 
@@ -31,56 +32,77 @@ fn head(text: &[u8]) -> u64 {
     }
 }
 
-/// Constants of at least `WIDTH` bytes, by their first `WIDTH` bytes; `WIDTH` is at most 8.
-#[derive(Debug, Default)]
-pub(super) struct Grams<const WIDTH: usize> {
-    /// For each bucket, 64 bits that tell its grams from most others.
+/// The bytes of the gram of a constant with so many bytes: 1, 2 or 4.
+#[inline]
+fn width_of(length: usize) -> usize {
+    1 << length.min(4).ilog2()
+}
+
+/// The bucket of a gram, and its two bits in the bucket's word of the filter.
+#[inline(always)]
+fn place(gram: &[u8], buckets: usize) -> (usize, u64) {
+    let number = match *gram {
+        [a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
+        [a, b] => u32::from(u16::from_le_bytes([a, b])),
+        _ => u32::from(gram[0]),
+    };
+    let hash = u64::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    ((hash >> 32) as usize & (buckets - 1), BIT_PAIRS[(hash >> 56) as usize])
+}
+
+/// Words with two bits. Reading one is quicker than shifting twice.
+static BIT_PAIRS: [u64; 256] = {
+    let (mut pairs, mut at) = ([0; 256], 0);
+    while at < pairs.len() {
+        pairs[at] = 1 << (at % 64) | 1 << ((at + [1, 7, 18, 29][at / 64]) % 64);
+        at += 1;
+    }
+    pairs
+};
+
+/// Constants that are not empty, by their grams.
+#[derive(Debug)]
+#[repr(C)]
+pub(super) struct Grams {
+    /// The sum of the widths that grams have.
+    widths: usize,
+    /// A word for each bucket.
     filter: Box<[u64]>,
     /// Where the entries of each bucket start, one more at the end.
     starts: Box<[u32]>,
     entries: Box<[Entry]>,
 }
 
-impl<const WIDTH: usize> Grams<WIDTH> {
-    /// A table of distinct constants.
-    pub(super) fn new(constants: impl Iterator<Item = u32>, strings: Strings<'_>) -> Self {
-        let constants: Vec<u32> = constants.collect();
-        if constants.is_empty() {
-            return Grams::default();
-        }
-        let buckets = constants.len().next_power_of_two().max(MIN_BUCKETS);
-        let (mut filter, mut starts) = (vec![0; buckets], vec![0; buckets + 1]);
+impl Grams {
+    /// A table of distinct constants; leaves out the empty string.
+    pub(super) fn new(constants: &[u32], strings: Strings<'_>) -> Grams {
+        let buckets = (constants.len() / CONSTANTS_OF_A_BUCKET).next_power_of_two().max(MIN_BUCKETS);
+        let (mut widths, mut filter, mut starts) = (0, vec![0; buckets], vec![0; buckets + 1]);
         let mut sorted = Vec::with_capacity(constants.len());
         for constant in constants {
-            let text = strings.bytes_of(constant);
-            let (bucket, bit) = Self::place(text, buckets);
-            filter[bucket] |= 1 << bit;
-            starts[bucket + 1] += 1;
-            sorted.push((bucket, head(text), text, constant));
+            let text = strings.bytes_of(*constant);
+            if !text.is_empty() {
+                let (bucket, bits) = place(&text[..width_of(text.len())], buckets);
+                widths |= width_of(text.len());
+                filter[bucket] |= bits;
+                starts[bucket + 1] += 1;
+                sorted.push((bucket, head(text), text, *constant));
+            }
         }
         sorted.sort_unstable();
         for bucket in 0..buckets {
             starts[bucket + 1] += starts[bucket];
         }
         let mut entries: Vec<Entry> = Vec::with_capacity(sorted.len());
-        for (_, head, text, constant) in &sorted {
-            // What a constant starts with is the constant before it, or something that this one starts with.
-            let mut shorter = (entries.len() as u32).wrapping_sub(1);
+        for (at, (bucket, head, text, constant)) in (0..).zip(&sorted) {
+            // A constant can start with the constant before it, and with those that this one starts with.
+            let mut shorter = if at == starts[*bucket] { NONE } else { at - 1 };
             while shorter != NONE && !text.starts_with(sorted[shorter as usize].2) {
                 shorter = entries[shorter as usize].shorter;
             }
             entries.push(Entry { head: *head, length: text.len() as u32, constant: *constant, shorter });
         }
-        Grams { filter: filter.into(), starts: starts.into(), entries: entries.into() }
-    }
-
-    /// The bucket and the bit of the gram that a text starts with.
-    #[inline(always)]
-    fn place(text: &[u8], buckets: usize) -> (usize, u32) {
-        let mut gram = [0; 8];
-        gram[..WIDTH].copy_from_slice(&text[..WIDTH]);
-        let hash = u64::from_le_bytes(gram).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        ((hash >> 32) as usize & (buckets - 1), (hash >> 58) as u32)
+        Grams { widths, filter: filter.into(), starts: starts.into(), entries: entries.into() }
     }
 
     /// Bytes in use.
@@ -91,16 +113,25 @@ impl<const WIDTH: usize> Grams<WIDTH> {
     /// Calls `found` for each constant that a text starts with.
     #[inline]
     pub(super) fn prefixes(&self, text: &[u8], strings: Strings<'_>, found: &mut impl FnMut(u32)) {
-        if !self.filter.is_empty() && text.len() >= WIDTH {
-            let (bucket, bit) = Self::place(text, self.filter.len());
-            if self.filter[bucket] >> bit & 1 != 0 {
-                self.confirm(bucket, text, strings, found);
+        self.prefixes_of::<1>(text, strings, found);
+        self.prefixes_of::<2>(text, strings, found);
+        self.prefixes_of::<4>(text, strings, found);
+    }
+
+    #[inline(always)]
+    fn prefixes_of<const WIDTH: usize>(&self, text: &[u8], strings: Strings<'_>, found: &mut impl FnMut(u32)) {
+        if self.widths & WIDTH != 0
+            && let Some(gram) = text.first_chunk::<WIDTH>()
+        {
+            let (bucket, bits) = place(gram, self.filter.len());
+            if self.filter[bucket] & bits == bits {
+                self.confirm(bucket, WIDTH, text, strings, found);
             }
         }
     }
 
-    /// Calls `found(constant, at_start)` for each occurrence of a constant, from left to right. Gives up, and returns
-    /// false, when that has taken more than `steps` comparisons.
+    /// Calls `found(constant, at_start)` for each occurrence of a constant, the leftmost first. Gives up, and returns
+    /// `None`, when that has taken more than `steps` comparisons.
     #[inline]
     pub(super) fn occurrences(
         &self,
@@ -108,25 +139,45 @@ impl<const WIDTH: usize> Grams<WIDTH> {
         strings: Strings<'_>,
         mut steps: usize,
         found: &mut impl FnMut(u32, bool),
-    ) -> bool {
-        let filter = &*self.filter;
-        if filter.is_empty() {
-            return true;
-        }
-        for (at, gram) in text.windows(WIDTH).enumerate() {
-            let (bucket, bit) = Self::place(gram, filter.len());
-            if filter[bucket] >> bit & 1 != 0 {
-                let taken = self.confirm(bucket, &text[at..], strings, &mut |constant| found(constant, at == 0));
-                let Some(left) = steps.checked_sub(taken) else { return false };
-                steps = left;
-            }
-        }
-        true
+    ) -> Option<()> {
+        self.occurrences_of::<1>(text, strings, &mut steps, found)?;
+        self.occurrences_of::<2>(text, strings, &mut steps, found)?;
+        self.occurrences_of::<4>(text, strings, &mut steps, found)
     }
 
-    /// Calls `found` for each constant of a bucket that a text starts with; returns the steps that this took.
+    #[inline(always)]
+    fn occurrences_of<const WIDTH: usize>(
+        &self,
+        text: &[u8],
+        strings: Strings<'_>,
+        steps: &mut usize,
+        found: &mut impl FnMut(u32, bool),
+    ) -> Option<()> {
+        let filter = &*self.filter;
+        if self.widths & WIDTH == 0 || filter.is_empty() {
+            return Some(());
+        }
+        for (at, gram) in text.windows(WIDTH).enumerate() {
+            let (bucket, bits) = place(gram, filter.len());
+            if filter[bucket] & bits == bits {
+                let taken = self.confirm(bucket, WIDTH, &text[at..], strings, &mut |one| found(one, at == 0));
+                *steps = steps.checked_sub(taken)?;
+            }
+        }
+        Some(())
+    }
+
+    /// Calls `found` for each constant of a bucket and a width that a text starts with; returns the steps that this took.
+    #[cold]
     #[inline(never)]
-    fn confirm(&self, bucket: usize, text: &[u8], strings: Strings<'_>, found: &mut impl FnMut(u32)) -> usize {
+    fn confirm(
+        &self,
+        bucket: usize,
+        width: usize,
+        text: &[u8],
+        strings: Strings<'_>,
+        found: &mut impl FnMut(u32),
+    ) -> usize {
         let (start, end) = (self.starts[bucket] as usize, self.starts[bucket + 1] as usize);
         let own = head(text);
         let mut steps = 0;
@@ -143,7 +194,10 @@ impl<const WIDTH: usize> Grams<WIDTH> {
         let mut visited = 1;
         while let Some(entry) = self.entries.get(next as usize) {
             let beyond = 8 * HEAD.saturating_sub(entry.length as usize);
-            if (entry.head ^ own) >> beyond == 0 && (is_whole(entry) || text.starts_with(bytes(entry))) {
+            if (entry.head ^ own) >> beyond == 0
+                && width_of(entry.length as usize) == width
+                && (is_whole(entry) || text.starts_with(bytes(entry)))
+            {
                 found(entry.constant);
             }
             next = entry.shorter;

@@ -12,7 +12,7 @@ mod strings;
 
 pub use pattern_sets::PatternSets;
 pub use patterns::Patterns;
-pub use strings::{FoundString, StringPool, Strings, hash_slots};
+pub use strings::{Lookup, StringPool, Strings, hash_slots};
 
 use crate::paths::TrieNode;
 use crate::xpath::ast::CompareOp;
@@ -367,6 +367,20 @@ impl<'a> PredicateIndex<'a> {
         let entries = list.start as usize..list.end as usize;
         let values = &self.range_values[entries.clone()];
         let runs = &self.range_runs[entries];
+        // Most values satisfy none, which one end of the list shows.
+        let is_short = match (values.first(), values.last()) {
+            (Some(least), Some(greatest)) => {
+                if list.wants_least() {
+                    value > *greatest
+                } else {
+                    value < *least
+                }
+            }
+            _ => true,
+        };
+        if is_short {
+            return &[];
+        }
         match list.operator() {
             CompareOp::Less => &runs[values.partition_point(|constant| *constant <= value)..],
             CompareOp::LessEqual => &runs[values.partition_point(|constant| *constant < value)..],

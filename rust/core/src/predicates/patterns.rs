@@ -21,12 +21,11 @@ const STEPS_FOR_A_VALUE: usize = 256;
 /// They are found by their first bytes ([`Grams`]). A value that resembles many of them at many positions would make that
 /// quadratic, so it goes to an automaton (Aho & Corasick, CACM 18(6), 1975), which is slower but linear.
 #[derive(Debug)]
+#[repr(C)] // most searches read the first fields only
 pub struct Patterns {
-    /// The constants of at least 4 bytes, of 2 or 3 bytes, of one byte, and the empty constant.
-    long: Grams<4>,
-    short: Grams<2>,
-    single: Grams<1>,
+    /// The empty string, if it is a constant.
     empty: Option<u32>,
+    grams: Grams,
     constants: Vec<u32>,
     /// Built when a value first needs it; `None` if there are too many constants for one automaton.
     automaton: OnceLock<Option<NFA>>,
@@ -70,36 +69,26 @@ fn spacer(count: usize) -> Option<Vec<u8>> {
 impl Patterns {
     /// Compiles these string constants, each given once.
     pub fn over(constants: Vec<u32>, strings: Strings<'_>) -> Patterns {
-        let of_lengths = |least: usize, most: usize| {
-            constants
-                .iter()
-                .copied()
-                .filter(move |constant| (least..=most).contains(&strings.bytes_of(*constant).len()))
-        };
-        let (long, short) = (Grams::new(of_lengths(4, usize::MAX), strings), Grams::new(of_lengths(2, 3), strings));
-        let (single, empty) = (Grams::new(of_lengths(1, 1), strings), of_lengths(0, 0).next());
-        Patterns { long, short, single, empty, constants, automaton: OnceLock::new() }
+        let empty = constants.iter().copied().find(|constant| strings.bytes_of(*constant).is_empty());
+        Patterns { empty, grams: Grams::new(&constants, strings), constants, automaton: OnceLock::new() }
     }
 
     /// Bytes in use.
     pub fn memory_bytes(&self) -> usize {
         let automaton = self.automaton.get().and_then(Option::as_ref).map_or(0, NFA::memory_usage);
-        let grams = self.long.memory_bytes() + self.short.memory_bytes() + self.single.memory_bytes();
-        automaton + grams + self.constants.capacity() * 4
+        automaton + self.grams.memory_bytes() + self.constants.capacity() * 4
     }
 
     /// Calls `found` for each constant that a value starts with.
     #[inline]
     pub fn prefixes(&self, value: &[u8], strings: Strings<'_>, mut found: impl FnMut(u32)) {
         self.empty.into_iter().for_each(&mut found);
-        self.single.prefixes(value, strings, &mut found);
-        self.short.prefixes(value, strings, &mut found);
-        self.long.prefixes(value, strings, &mut found);
+        self.grams.prefixes(value, strings, &mut found);
     }
 
     /// Calls `found(constant, at_start)` for each constant in a value, once.
     pub fn scan(&self, value: &[u8], strings: Strings<'_>, mut found: impl FnMut(u32, bool)) {
-        if self.constants.len() <= FEW_CONSTANTS && value.len() >= LONG_VALUE {
+        if value.len() >= LONG_VALUE && self.constants.len() <= FEW_CONSTANTS {
             return self.scan_for_each(value, strings, &mut found);
         }
         let mut known = Found::default();
@@ -110,10 +99,7 @@ impl Patterns {
         };
         self.empty.into_iter().for_each(|constant| once(constant, true));
         let steps = STEPS_FOR_A_VALUE + STEPS_FOR_A_BYTE * value.len();
-        let is_done = self.single.occurrences(value, strings, steps, &mut once)
-            && self.short.occurrences(value, strings, steps, &mut once)
-            && self.long.occurrences(value, strings, steps, &mut once);
-        if !is_done {
+        if self.grams.occurrences(value, strings, steps, &mut once).is_none() {
             self.scan_by_automaton(value, strings, &mut once);
         }
     }

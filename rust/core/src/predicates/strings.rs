@@ -19,6 +19,7 @@ impl Default for StringPool {
     }
 }
 
+#[inline]
 fn slice<'a>(bytes: &'a [u8], offsets: &[u32], number: u32) -> &'a [u8] {
     &bytes[offsets[number as usize] as usize..offsets[number as usize + 1] as usize]
 }
@@ -79,6 +80,9 @@ impl StringPool {
 }
 
 /// Open-addressing slots (linear probing, at most 3/4 full) over flat strings.
+///
+/// A slot holds the number of a string in as many low bits as the number of a slot has, and a [`tag`] in the others. So
+/// a string that is not there is seldom compared with any.
 pub fn hash_slots(bytes: &[u8], offsets: &[u32]) -> Vec<u32> {
     let count = offsets.len() - 1;
     if count == 0 {
@@ -87,35 +91,29 @@ pub fn hash_slots(bytes: &[u8], offsets: &[u32]) -> Vec<u32> {
     let mut slots = vec![EMPTY; (count * 4 / 3 + 1).next_power_of_two()];
     let mask = slots.len() - 1;
     for number in 0..count as u32 {
-        let mut at = xxh3_64(slice(bytes, offsets, number)) as usize & mask;
+        let hash = xxh3_64(slice(bytes, offsets, number));
+        let mut at = hash as usize & mask;
         while slots[at] != EMPTY {
             at = (at + 1) & mask;
         }
-        slots[at] = number;
+        slots[at] = tag(hash, mask) | number;
     }
     slots
 }
 
-/// What [`Strings::find_all`] found for one string, and what it found it by.
+/// The bits of a hash that a slot holds, for slots whose numbers have the bits of `mask`.
+#[inline]
+fn tag(hash: u64, mask: usize) -> u32 {
+    (hash >> u32::BITS) as u32 & !(mask as u32)
+}
+
+/// The first step of looking up a string: its hash, and the content of the slot where it would be.
+///
+/// That slot is seldom in the processor's caches. Whoever begins many look-ups before ending any waits for them at once.
 #[derive(Clone, Copy, Debug)]
-pub struct FoundString {
-    home: usize,
-    number: u32,
-    start: u32,
-}
-
-impl Default for FoundString {
-    fn default() -> FoundString {
-        FoundString { home: 0, number: EMPTY, start: 0 }
-    }
-}
-
-impl FoundString {
-    /// The number of the string, if it is known.
-    #[inline]
-    pub fn number(&self) -> Option<u32> {
-        Some(self.number).filter(|number| *number != EMPTY)
-    }
+pub struct Lookup {
+    hash: u64,
+    slot: u32,
 }
 
 /// Flat strings, borrowed.
@@ -155,57 +153,36 @@ impl<'a> Strings<'a> {
         slice(self.bytes, self.offsets, number)
     }
 
-    /// The numbers of many strings. Each table is read for all of them before the next: where it is not in the caches,
-    /// the processor waits for many lines at once.
-    pub fn find_all<'t>(&self, texts: impl Iterator<Item = &'t str> + Clone, found: &mut Vec<FoundString>) {
-        found.clear();
-        if self.slots.is_empty() {
-            found.extend(texts.map(|_| FoundString::default()));
-            return;
-        }
-        found.extend(texts.clone().map(|text| {
-            let home = self.home(text);
-            FoundString { home, number: self.slots[home], start: 0 }
-        }));
-        for found in &mut *found {
-            found.start = self.offsets.get(found.number as usize).copied().unwrap_or(0);
-        }
-        for (text, found) in texts.zip(found) {
-            if found.number != EMPTY {
-                let stored = &self.bytes[found.start as usize..self.offsets[found.number as usize + 1] as usize];
-                if stored != text.as_bytes() {
-                    found.number = self.find_from(text, found.home + 1).unwrap_or(EMPTY);
-                }
-            }
-        }
-    }
-
     /// The number of a string.
     #[inline]
     pub fn find(&self, text: &str) -> Option<u32> {
-        if self.slots.is_empty() {
-            return None;
+        self.finish(self.begin(text.as_bytes()), || text.as_bytes())
+    }
+
+    /// Begins to look up a string.
+    #[inline]
+    pub fn begin(&self, text: &[u8]) -> Lookup {
+        let hash = xxh3_64(text);
+        Lookup {
+            hash,
+            slot: self.slots.get(hash as usize & self.slots.len().wrapping_sub(1)).copied().unwrap_or(EMPTY),
         }
-        self.find_from(text, self.home(text))
     }
 
-    /// The slot where a string would be.
+    /// The number of the string whose look-up has begun; `text` gives that string again.
     #[inline]
-    fn home(&self, text: &str) -> usize {
-        xxh3_64(text.as_bytes()) as usize & (self.slots.len() - 1)
-    }
-
-    #[inline]
-    fn find_from(&self, text: &str, at: usize) -> Option<u32> {
-        let mask = self.slots.len() - 1;
-        let mut at = at & mask;
+    pub fn finish<'t>(&self, Lookup { hash, mut slot }: Lookup, text: impl Fn() -> &'t [u8]) -> Option<u32> {
+        let mask = self.slots.len().wrapping_sub(1);
         // Bounded, so that not even a damaged table without an empty slot loops for ever.
-        for _ in 0..self.slots.len() {
-            match self.slots[at] {
-                EMPTY => return None,
-                number if slice(self.bytes, self.offsets, number) == text.as_bytes() => return Some(number),
-                _ => at = (at + 1) & mask,
+        for step in 1..=self.slots.len() {
+            if slot == EMPTY {
+                break;
             }
+            let number = slot ^ tag(hash, mask);
+            if number as usize <= mask && self.bytes_of(number) == text() {
+                return Some(number);
+            }
+            slot = self.slots[(hash as usize).wrapping_add(step) & mask];
         }
         None
     }
