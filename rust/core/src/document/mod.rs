@@ -22,7 +22,7 @@ mod limits;
 mod location;
 mod markup;
 mod names;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, fuzzing, debug_assertions))]
 pub mod oracle;
 mod parsed;
 mod parser;

@@ -1,6 +1,8 @@
 //! The integration tests of the core. They form one program, since each program is compiled and linked by itself.
 
 mod document_cases;
+#[cfg(debug_assertions)] // release builds leave the oracle out
+mod document_oracle;
 mod document_properties;
 mod document_reader;
 mod document_splitter;

@@ -1,14 +1,9 @@
 //! The scanner against the oracle.
 
-use std::path::PathBuf;
-
 use super::mutations::Mutations;
 use super::{Comparison, tight_limits};
 use crate::document::simd::LANES;
 use crate::document::{Limits, parse_str};
-
-#[path = "../../../tests/support/shared.rs"]
-mod shared;
 
 /// `make soak` sets `SDX_TEST_MUTATIONS` to ten million.
 #[test]
@@ -102,19 +97,4 @@ fn errors_late_in_a_run_of_text_agree() {
         assert_eq!(parse_str(document, &limits).unwrap_err().setting, setting);
         Comparison::new(limits).check(document.as_bytes());
     }
-}
-
-#[test]
-#[ignore = "needs ../shared"]
-fn shared_files_agree() {
-    let mut comparison = Comparison::new(Limits::default());
-    let mut paths: Vec<PathBuf> = vec![shared::shared("data")];
-    let mut accepted = 0;
-    while let Some(path) = paths.pop() {
-        match std::fs::read_dir(&path) {
-            Ok(entries) => paths.extend(entries.map(|entry| entry.expect("entry").path())),
-            Err(_) => accepted += usize::from(comparison.check(&std::fs::read(&path).expect("file"))),
-        }
-    }
-    assert!(accepted > 4000, "only {accepted} accepted");
 }

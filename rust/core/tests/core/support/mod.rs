@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use sardonyx_core::document::{Document, DocumentError, Limits, NodeKind, parse_str};
 
-#[path = "../../support/shared.rs"] // the unit tests use it too
 mod shared;
 pub(crate) use shared::shared;
 
