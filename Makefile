@@ -1,6 +1,6 @@
 # `make` alone lists what can be made; every target says it in its "##" comment.
 .DEFAULT_GOAL := help
-.PHONY: help python java browser pgbouncer images install lock demo wheel test python-test spark-test durations quick soak newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
+.PHONY: help python java browser pgbouncer images install lock demo wheel collect test python-test spark-test durations quick soak newest lint rust-lint types rust-test bench bench-full figures docs docs-check site clean
 SHELL := bash
 
 VENV := .venv
@@ -126,10 +126,15 @@ $(SPARK_CLASSES): $(VENV)/.created | $(VENV)/.developing
 	rm -f $@
 	$(call timed,archiving classes) $(TESTING) JDK_JAVA_OPTIONS='$(SHORT_JVM)' $(BIN)/python -m tests.support.spark_classes $@
 
+# Pytest compiles each test module when it first collects it. Otherwise all workers would do so at the same time.
+# A module that cannot be loaded is reported by the tests, which then still run the others.
+collect: install
+	$(call timed,collecting tests) $(PYTEST) --collect-only --quiet --quiet --quiet >$(REPORTS)/$@.log || true
+
 # Much of the release build uses one core, and many tests wait, so the stages overlap.
 test: java browser pgbouncer ## everything: lint, types, Rust tests, all Python tests (up to an hour the first time on two cores)
 	@rm -rf $(REPORTS)
-	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types $(SPARK_CLASSES)
+	$(call timed,ALL BUILDS AND CHECKS) $(MAKE) --jobs --no-print-directory OVERLAP=1 install rust-test lint types collect $(SPARK_CLASSES)
 	$(call timed,ALL PARALLEL TESTS) $(MAKE) --jobs --no-print-directory OVERLAP=1 python-test spark-test
 	@cat $(REPORTS)/stages
 	$(ALONE)
@@ -152,7 +157,7 @@ durations: ## record the times of the last `make test` in tests/durations.json, 
 quick: install ## the Python tests without Spark and without the long ones (3 to 4 minutes)
 	$(PYTEST) -m 'not soak and not spark and not alone and not slow' --hypothesis-profile quick --numprocesses auto $(GROUPED)
 
-soak: install wheel ## the long runs: drivers that are killed, millions of documents against the oracle, hostile documents (hours)
+soak: install wheel ## the long runs: drivers that are killed, random comparisons at full size, millions of documents against the oracle, hostile documents (hours)
 	$(PYTEST) -m soak
 	$(PYTEST) tests/property tests/hostile --hypothesis-profile long --timeout 0
 	SDX_TEST_MUTATIONS=10000000 cargo test --package sardonyx-core --locked --profile quick --lib mutated_documents_agree
@@ -197,7 +202,7 @@ bench-full: $(VENV)/.measuring ## the benchmarks at full size (hours)
 	$(BIN)/python -m benchmarks --full
 
 figures: $(VENV)/.measuring ## measure what README says of speed and memory (some minutes)
-	$(BIN)/python -m benchmarks --only corpora --only events --only beside --only rules
+	$(BIN)/python -m benchmarks --only mixed --only corpora --only events --only beside --only rules
 
 docs: install ## write the generated pages of docs/ again
 	$(BIN)/python docs/generate.py
