@@ -23,7 +23,7 @@ def settings(**changes: Any) -> PipelineSettings:
 
 def start_notifying(spark: SparkSession, **trigger: Any) -> StreamingQuery:
     """Copy one row for each subscription and burst from the table `alerts` to the table `notifications`."""
-    alerts = spark.readStream.format("delta").load(str(Path("alerts").absolute())).where("error IS NULL")
+    alerts = spark.readStream.format("delta").load("alerts").where("error IS NULL")
     # Without the fallback, all alerts that lack a trigger number would count as one burst.
     burst = sf.coalesce(sf.concat("mission", sf.lit("#"), "trigger_id"), "document_id")
     # The watermark follows the time of processing. If it followed `sent`, Spark would drop old alerts as late.
@@ -35,7 +35,7 @@ def start_notifying(spark: SparkSession, **trigger: Any) -> StreamingQuery:
     )
     # The backfill and the stream share this checkpoint, which holds the bursts that have been notified.
     writer = firsts.writeStream.format("delta").option("checkpointLocation", "checkpoints/notifications")
-    return writer.trigger(**trigger).start(str(Path("notifications").absolute()))
+    return writer.trigger(**trigger).start("notifications")
 
 
 def backfill(spark: SparkSession) -> None:

@@ -50,7 +50,7 @@ job = runpy.run_path("job.py")
 spark = local_session(settings=job["settings"]().spark)
 
 def table(name):
-    return spark.read.load(str(Path(name).absolute()), "delta")
+    return spark.read.load(name, "delta")
 
 def notified():
     return sorted([row.subscription_id, row.burst] for row in table("notifications").collect())
