@@ -13,7 +13,7 @@ from spark_support import drop
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
-from sardonyx.spark.pipeline.writing import _as_messages
+from sardonyx.spark.pipeline.messages import as_messages
 from sardonyx.spark.portability import to_arrow
 
 FIELDS = {
@@ -76,7 +76,7 @@ def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_p
 
 def test_fields_are_in_the_value_of_a_kafka_record(spark):
     row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, 'mine' key, 7 value"
-    (record,) = _as_messages(spark.sql(row), {}).collect()
+    (record,) = as_messages(spark.sql(row), {}).collect()
     assert (record.key, json.loads(record.value)["key"], json.loads(record.value)["value"]) == ("n", "mine", 7)
 
 

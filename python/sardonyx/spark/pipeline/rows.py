@@ -6,11 +6,22 @@ ten calls to the JVM.
 
 from __future__ import annotations
 
+import re
+
 from pyspark.sql import DataFrame
 
 from sardonyx.spark.schemas import JOINED, REASON
 
-__all__ = ["result_rows"]
+__all__ = ["MICROSECONDS", "result_rows"]
+
+MICROSECONDS = {
+    "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
+    "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
+}
+"""Options for writing rows as text. By default, Spark cuts the timestamps of fields to milliseconds."""
+
+_TYPES = {field.name: re.sub(r"(\w+):", r"`\1`:", field.dataType.simpleString()) for field in JOINED.fields[1:]}
+"""The members of structs are quoted, because a session may reserve words such as `column`."""
 
 
 def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields: bool = False) -> DataFrame:
@@ -38,8 +49,5 @@ def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields:
 
 def _row(**values: str) -> str:
     """A struct with the columns of `JOINED` after `document_id`; those without a value are null."""
-    columns = (
-        f"CAST({values.get(field.name, 'NULL')} AS {field.dataType.simpleString()}) AS {field.name}"
-        for field in JOINED.fields[1:]
-    )
+    columns = (f"CAST({values.get(name, 'NULL')} AS {kind}) AS `{name}`" for name, kind in _TYPES.items())
     return f"struct({', '.join(columns)})"

@@ -10,19 +10,20 @@ from dataclasses import asdict
 
 from pyspark.errors import AnalysisException
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as sf
 from pyspark.sql.types import StructType
 
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
 from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
+from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
+from sardonyx.spark.pipeline.rows import MICROSECONDS
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
 from sardonyx.spark.schemas import field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
-__all__ = ["Sink", "kafka_record_bytes", "open_sink"]
+__all__ = ["Sink", "open_sink"]
 
 _BATCH = re.compile(r"batch_id=(\d+)")
 _STAGING = "_sardonyx-staging"
@@ -31,22 +32,12 @@ _TABLE = re.compile(r"part-.*|[^._].*=.*|_delta_log|_spark_metadata")
 _RUN_FILES = "_SARDONYX_FILES"
 _FOREIGN = re.compile(r"[^._].*|_.*=.*|_delta_log|_spark_metadata|_SARDONYX|_sardonyx\.json")
 """Entries that a reader takes for data, or that mark another kind of table."""
-_KAFKA_REQUEST_BYTES = 1024 * 1024
-"""The default of the producer's `max.request.size`."""
-_KAFKA_OVERHEAD_BYTES = 128
-_KAFKA_ID_CHARACTERS = 1024
-"""What the dead letter for an oversized record keeps of each id."""
 _PARQUET_OPTIONS = {
     "parquet.page.size.row.check.min": "1",
     "parquet.page.size.row.check.max": "10",
     "parquet.block.size": str(32 * 1024 * 1024),
 }
 """By default, Parquet's writer looks at its memory only every 100 to 10,000 rows, and a result can have megabytes."""
-_MICROSECONDS = {
-    "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
-    "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
-}
-"""By default, Spark cuts a timestamp to milliseconds when it writes it as text."""
 _LOG = logging.getLogger("sardonyx")
 
 
@@ -102,7 +93,7 @@ def _exists(directory: HadoopPath | None) -> AnalysisException:
 
 
 def _writer_options(sink: SinkSettings) -> dict[str, str]:
-    defaults = {"parquet": _PARQUET_OPTIONS, "json": _MICROSECONDS, "xml": _MICROSECONDS}
+    defaults = {"parquet": _PARQUET_OPTIONS, "json": MICROSECONDS, "xml": MICROSECONDS}
     return defaults.get(sink.format, {}) | sink.options
 
 
@@ -133,7 +124,7 @@ class Sink:
         if sink.format != "kafka":
             self._save(results, batch_id)
             return
-        records = _as_messages(results, sink.options).persist()
+        records = as_messages(results, sink.options).persist()
         try:
             self.oversized_records = records.selectExpr("count_if(is_oversized)").collect()[0][0]
             self._save(records.drop("is_oversized"), batch_id)
@@ -305,31 +296,3 @@ class _BatchDirectories(Sink):
         self._directory.replace(_STAGING, f"batch_id={batch_id}")
         if self._checkpoint is None:
             store_fields(self._directory, self._fields)
-
-
-def kafka_record_bytes(options: Mapping[str, str]) -> tuple[int, str]:
-    """How many bytes of content fit into a record of a Kafka sink, and the message for one that has more."""
-    limit = int(options.get("kafka.max.request.size", _KAFKA_REQUEST_BYTES))
-    message = f"the record exceeds {limit} bytes: raise kafka.max.request.size and the topic's max.message.bytes"
-    return limit - _KAFKA_OVERHEAD_BYTES, message
-
-
-def _as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
-    """Results for Kafka: `notification_id` as key, which identifies duplicates, and JSON as value.
-
-    A record that the producer would reject for its size, on every retry of the batch, becomes a dead letter.
-    """
-    room, message = kafka_record_bytes(options)
-    error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
-    ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
-    as_json = {"ignoreNullFields": "true", **_MICROSECONDS}
-    value, letter = (sf.to_json(row, as_json) for row in (sf.struct("*"), sf.struct(*ids, error)))
-    key = sf.coalesce("notification_id", "document_id")
-    records = results.select("document_id", "subscription_id", key.alias("key"), value.alias("value"))
-    size = sf.coalesce(sf.octet_length("key"), sf.lit(0)) + sf.octet_length("value")
-    fits = size <= room
-    return records.select(
-        sf.when(fits, sf.col("key")).otherwise(ids[0]).alias("key"),
-        sf.when(fits, sf.col("value")).otherwise(letter).alias("value"),
-        (~fits).alias("is_oversized"),
-    )

@@ -15,10 +15,10 @@ from sardonyx.errors import SubscriptionFileError
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.column.udf import column_function
+from sardonyx.spark.pipeline.messages import kafka_record_bytes
 from sardonyx.spark.pipeline.prefilter.filters import NecessaryFilters
 from sardonyx.spark.pipeline.prefilter.task import WantedTask
 from sardonyx.spark.pipeline.settings import PipelineSettings
-from sardonyx.spark.pipeline.writing import kafka_record_bytes
 
 __all__ = ["Prefilter"]
 
