@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cache
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Path, Query
@@ -30,6 +31,7 @@ __all__ = ["router"]
 Name = Annotated[str, Path(pattern=rf"^(@{NAME}:)?[A-Za-z0-9._-]{{1,100}}$", description="The name of the endpoint.")]
 
 
+@cache  # the routes hold no state, so all applications of a process share them
 def router() -> APIRouter:
     """The routes of endpoints."""
     routes = APIRouter(prefix="/v1")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
+from functools import cache
 from typing import Annotated, Any, Literal
 from urllib.parse import urlencode
 
@@ -49,6 +50,7 @@ async def sign_in_link(account: Account, request: Request, tenant_id: str, field
     return NewLink(url=f"{request.base_url}sign-in?code={code}", expires_at=expiry)
 
 
+@cache  # the routes hold no state, so all applications of a process share them
 def router() -> APIRouter:
     """The routes of API keys."""
     routes = APIRouter(prefix="/v1", tags=["keys"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict
+from functools import cache
 from typing import Any
 
 from fastapi import APIRouter, Request
@@ -20,6 +21,7 @@ from sardonyx.subscriptions.unreadable import Unreadable
 __all__ = ["router"]
 
 
+@cache  # the routes hold no state, so all applications of a process share them
 def router() -> APIRouter:
     """The routes of trials."""
     routes = APIRouter(prefix="/v1", tags=["trials"])
