@@ -89,6 +89,18 @@ def test_each_type_of_key_is_found_through_its_index(database):
             assert "Index Cond" in str(connection.execute(f"EXPLAIN {statement}", parameters).fetchall()), kind
 
 
+def test_numeric_keys_have_any_number_of_digits(database, tmp_path):
+    long, huge, tiny = "1234567890" * 7, "9" * 16_000, f".{1:015999}"
+    power, beyond = f"1{0:040}", [huge, tiny, "9" * 39, f".{1:046}"]
+    found = values(database, f"VALUES ({long}, 1), ({huge}, 2), ({tiny}, 3)", long, f"{long}.0", f"{long}1", huge, tiny)
+    assert found == {long: ["1"], f"{long}.0": ["1"], huge: ["2"], tiny: ["3"]}
+    assert values(database, "VALUES (1e40::float8, 1)", power, *beyond) == {power: ["1"]}
+    assert values(database, "VALUES (7::real, 1)", f"{7:050}", *beyond) == {f"{7:050}": ["1"]}
+    (file := tmp_path / "empty.db").touch()
+    found = values(str(file), "VALUES (1e40, 1), (7, 2)", power, f"{7:050}", *beyond)
+    assert found == {power: ["1"], f"{7:050}": ["2"]}
+
+
 def test_the_timeout_covers_the_queue_of_a_pooler(database, monkeypatch):
     with pooled(database) as url, lookup(url, "SELECT 'k', '2026-01-02'::date", timeout_seconds=0.5) as query:
         with ExitStack() as others, monkeypatch.context() as patch:

@@ -31,17 +31,23 @@ Values = dict[str, Sequence[str] | None]
 
 _ROWS = 1_000_000
 _WITH_VALUE = f"v IS NOT NULL LIMIT {_ROWS + 1}"
-_NUMBER = re.compile(r"[ \t\r\n]*(-?(?:[0-9]{1,38}(?:\.[0-9]{0,38})?|\.[0-9]{1,38}))[ \t\r\n]*")
+_NUMBER = re.compile(r"[ \t\r\n]*(-?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+))[ \t\r\n]*")
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _NOT_XML = re.compile("[^\t\n\r -\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 _KEY_TYPES = {
     **dict.fromkeys((20, 21, 23), "bigint"),
-    **dict.fromkeys((701, 1700), "numeric"),
     700: "real",
+    701: "float8",
+    1700: "numeric",
     1042: "bpchar",
     2950: "uuid",
 }
 """By the OID of the key column's type, the type of parameter with which PostgreSQL uses its index; otherwise text."""
+_MAGNITUDES = {
+    "real": (Decimal("1e-45"), Decimal("3.4028235e38")),
+    "float8": (Decimal("5e-324"), Decimal("1.7976931348623157e308")),
+}
+"""The least and the greatest positive number of each floating-point type. `numeric` holds every key."""
 _TEXT_TYPES = ("text", "bpchar")
 _SINGLE_BYTE = re.compile(r"LATIN\d+|ISO_8859_\d|WIN\d+|KOI8[RU]")
 """Encodings of PostgreSQL whose characters are exactly those of Python's codec."""
@@ -92,7 +98,7 @@ class LookupQuery:
         return {key: None if None in texts else sorted(map(str, texts)) for key, texts in found.items()}
 
     def _sqlite(self, keys: Collection[str], typed: Collection[Decimal | UUID]) -> list[Any]:
-        numbers = [int(each) if _is_bigint(each) else float(each) for each in typed if isinstance(each, Decimal)]
+        numbers = [int(each) if _is_bigint(each) else float(each) for each in _parameter("float8", keys, typed)]
         file = Path(str(self._engine.url.database)).absolute().as_uri()
         deadline = time.monotonic() + self._seconds
         # Not pooled, so that a file which was replaced counts at once.
@@ -195,6 +201,9 @@ def _parameter(kind: str, keys: Collection[str], typed: Collection[Decimal | UUI
     if kind == "uuid":
         return [each for each in typed if isinstance(each, UUID)]
     numbers = [each for each in typed if isinstance(each, Decimal)]
+    if kind in _MAGNITUDES:
+        least, greatest = _MAGNITUDES[kind]
+        return [each for each in numbers if not each or least <= each.copy_abs() <= greatest]
     return [int(each) for each in numbers if _is_bigint(each)] if kind == "bigint" else numbers
 
 
