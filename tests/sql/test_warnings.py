@@ -10,11 +10,11 @@ from typing import Any
 
 import psycopg
 import pytest
-import sqlalchemy as sa
 
 from sardonyx import Broker, BrokerSettings, Document, Limits, Subscription
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.store import Store
+from sardonyx.store.db.database import rounding_in_database
 from tests.sql.test_embedded import notified
 from tests.support.databases import sql
 
@@ -200,26 +200,43 @@ def test_text_is_a_number_only_where_xpath_says_so(installed: Store, warnings_of
     assert notified(installed) == {each.document_id: broker.match(each) for each in documents}
 
 
-def test_subscriptions_that_are_written_in_sql_get_a_warning(
-    installed: Store, warnings_of: Warnings, caplog: pytest.LogCaptureFixture
-) -> None:
-    notices: list[str] = []
-
-    def listen_to(connection: Any, *_: Any) -> None:
-        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-
-    sa.event.listen(installed.engine, "checkout", listen_to)
-    installed.register_many([("one", "/a"), ("all", "/*")])
-    installed.unregister("one")
-    assert notices == []
-    statements = {
-        "INSERT": "INSERT INTO subscription (subscription_id, query, version) VALUES ('bad', '/a[', 1)",
-        "UPDATE": "UPDATE subscription SET query = '/b' WHERE subscription_id = 'all'",
-        "DELETE": "DELETE FROM subscription WHERE subscription_id = 'all'",
-    }
-    for name, statement in statements.items():
-        (warning,) = warnings_of(statement)
-        assert f"this {name} of subscription bypasses registration" in warning
-    assert warnings_of("UPDATE subscription SET match_count = 0") == []
-    install(installed)
+def test_subscriptions_that_are_written_in_sql_count_after_an_update(installed, warnings_of, caplog):
+    rows = "('bad', '/a[', 1), ('new', '/b', 1)"
+    warnings_of(f"INSERT INTO subscription (subscription_id, query, version) VALUES {rows}")
+    warnings_of("UPDATE subscription SET query = '/b[c]' WHERE subscription_id = 'all'")
+    (warning,) = warnings_of(INSERT, "early", b"<b/>")
+    assert "without the latest changes of the subscriptions" in warning
+    update(installed)
     assert "invalid, and never matched: 1; the first is 'bad'" in caplog.text
+    assert warnings_of(INSERT, "late", b"<b><c/></b>") == []
+    assert notified(installed)["late"] == ["all", "new"]
+
+
+def test_a_filter_whose_numbers_libxml2_may_round_gets_a_warning(installed, warnings_of, caplog):
+    rounding = [
+        "v * 100 > 114", "sum(v) * 100 > 114", "w[../v - 1 > 0.14]", "string-length(count(v) div 3) = 18",
+        "concat(number(w), '') = '1000000000000'", "v = 1.1399999999999999",
+    ]  # fmt: skip
+    exact = ["v = 1.14", "-v < -1.13", "round(v) = 1", "string(count(v) + 1) = '2'", "w[position() mod 2 = 1]"]
+    queries = {test: f"/a[not(not({test})) or not(w)]" for test in (*rounding, *exact)}
+    broker, document = Broker(BrokerSettings(matcher="naive")), Document("d", "<a><v>1.14</v><w>1000000000000</w></a>")
+    for each in (broker, installed):
+        assert not each.register_many([("all", "/a"), *queries.items()]).refused
+    update(installed)
+    assert f"(and {len(rounding) - 1} more): in-database matching may answer it wrongly" in caplog.text
+    assert rounding_in_database(installed) == sorted(rounding)
+    assert warnings_of(INSERT, "d", document.payload.encode()) == []
+    differing = set(notified(installed)["d"]) ^ set(broker.match(document))
+    assert {"v * 100 > 114", "concat(number(w), '') = '1000000000000'"} <= differing <= set(rounding)
+
+
+def test_a_long_fraction_gets_a_warning_where_libxml2_reads_it(installed, warnings_of):
+    long = b"<a v='1.1399999999999999'/>"
+    installed.register_many([("text", "/a[not(@v = 'x')]"), ("indexed", "/a[@v > 1]")])
+    update(installed)
+    assert warnings_of(INSERT, "as text", long) == []
+    installed.register_many([("number", "/a[not(@v < 1.14)]")])
+    update(installed)
+    assert warnings_of(INSERT, "short", b"<a v='1.13999999999999' id='123456789012345678'/>") == []
+    (warning,) = warnings_of(INSERT, "long", long)
+    assert "document 'long' has a fraction of over 15 digits" in warning

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import re
 import time
 
@@ -13,6 +14,7 @@ from sardonyx import _core
 from sardonyx.relational.databases import Busy, Connection
 from sardonyx.relational.expressions import standalone
 from sardonyx.store.db.components import INSTALLATION
+from sardonyx.store.db.database import MAY_ROUND, ROUNDING
 from sardonyx.subscriptions.lookups import rows_with_lookups
 
 __all__ = ["complete", "follow_paths", "forget_all", "forget_former", "is_installed"]
@@ -27,6 +29,7 @@ The key is the one that the installed function takes, whichever version of Sardo
 """
 _ATTEMPT = "50ms"
 _PAUSE_SECONDS = 0.2
+_log = logging.getLogger("sardonyx")
 
 
 def is_installed(connection: Connection) -> bool:
@@ -123,4 +126,7 @@ def complete(connection: Connection, subscriptions: pa.Table, numbers: pa.Array)
     for row, (query, language, namespaces, ignore) in enumerate(zip(*columns, strict=True)):
         known = json.loads(namespaces) if namespaces else None
         texts.append(standalone(query, known, ignore) if language == "xpath" and row not in with_lookups else None)
+    if rounding := [row for row, text in enumerate(texts) if text and text.endswith(MAY_ROUND)]:
+        more = f" (and {len(rounding) - 1:,} more)" if len(rounding) > 1 else ""
+        _log.warning("subscription %r%s: %s", rows["subscription_id"][rounding[0]].as_py(), more, ROUNDING)
     connection.append("verification", pa.table({"number": rows["number"], "xpath": pa.array(texts, pa.string())}))

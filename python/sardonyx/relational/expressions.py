@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from sardonyx import _core
 from sardonyx.model import Namespaces
 from sardonyx.relational.numbers import RESULTS, Token, with_exact_numbers
+from sardonyx.store.db.database import MAY_ROUND
 
 __all__ = ["standalone"]
 
@@ -29,6 +30,8 @@ _MOST_DEEP = 4000
 
 def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespaces: bool = False) -> str | None:
     """A filter without prefixes, as a boolean expression of XPath 1.0; None if there is none that libxml2 can evaluate.
+
+    The expression ends with `MAY_ROUND` if libxml2's rounding or formatting of numbers may change its answer.
 
     >>> standalone("/a:x[@id = 'a:x']", {"a": "urn:1"})
     'boolean(/self::node()[boolean(/*[local-name()="x" and namespace-uri()="urn:1"][@id = "a:x"])])'
@@ -65,9 +68,10 @@ def standalone(query: str, namespaces: Namespaces | None = None, ignore_namespac
     # What is shorter cannot be that deep.
     if len(plain) > 2 * _MOST_DEEP and sum(match.group() in _DEEPER for match in _TOKEN.finditer(plain)) > _MOST_DEEP:
         return None
-    exact = with_exact_numbers(parts)
+    if (exact := with_exact_numbers(parts)) is None:
+        return None
     # Alone, an expression has no position() and no last() in libxml2.
-    return exact and f"boolean(/self::node()[boolean({exact})])"
+    return f"boolean(/self::node()[boolean({exact.text})]){MAY_ROUND if exact.may_round else ''}"
 
 
 def _tested(name: str, uris: Mapping[str, list[str]], is_attribute: bool, ignore_namespaces: bool) -> str:

@@ -1,6 +1,7 @@
 """Rewrites a filter so that libxml2 converts text to numbers as XPath 1.0 does.
 
 libxml2 reads `1e3`, `7e` and `-` as numbers; in XPath 1.0 they are NaN. Every conversion of text gets a guard.
+No guard can mend how libxml2 rounds and formats numbers, so the filters for which that matters are told apart.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
-__all__ = ["RESULTS", "Token", "with_exact_numbers"]
+__all__ = ["RESULTS", "Rewritten", "Token", "with_exact_numbers"]
 
 Type = Literal["nodes", "string", "number", "boolean"]
 
@@ -23,9 +24,13 @@ _NAMES: dict[Type, str] = {
 RESULTS = {name: result for result, names in _NAMES.items() for name in names.split()}
 """The functions and node types of XPath 1.0, each with the type of its result."""
 
-_LITERALS: dict[str, Type] = {"text": "string", "number": "number"}
 _FIRST_NUMBER = {"number": 0, "floor": 0, "ceiling": 0, "round": 0, "substring": 1}
 """From which of its arguments on a function takes numbers."""
+_COUNTS = ("last", "position", "count", "string-length")
+_READ_TEXT = frozenset((*_NAMES["string"].split(), "id", "string-length", "starts-with", "contains", "lang"))
+"""The functions that turn an argument into text, unless `_FIRST_NUMBER` says otherwise."""
+_EXACT_DIGITS = 15
+_COUNT_DIGITS = 8
 _NEGATION = "negation"
 _LEVELS = ("or", "and", "= !=", "< <= > >=", "+ -", "* div mod", _NEGATION)
 _PRECEDENCE = {operator: level for level, operators in enumerate(_LEVELS) for operator in operators.split()}
@@ -43,9 +48,20 @@ class Token(NamedTuple):
     """`operator`, `text`, `number`, or anything else."""
 
 
+class Rewritten(NamedTuple):
+    """An expression for libxml2."""
+
+    text: str
+    may_round: bool
+    """Whether libxml2's answer may be wrong even for a document whose numbers have at most 15 digits."""
+
+
 class _Value(NamedTuple):
     text: str
     type: Type
+    is_count: bool = False
+    """Whether it is a small integer, which libxml2 reads, computes with and formats exactly."""
+    may_round: bool = False
 
 
 @dataclass(slots=True)
@@ -61,15 +77,15 @@ class _Bracket:
 
     def reduce(self, precedence: int = 0) -> None:
         """End the current operand, and apply the operators that bind at least so tightly."""
-        kind = self.pieces[0].type if len(self.pieces) == 1 else "nodes"
-        self.operands.append(_Value("".join(piece.text for piece in self.pieces), kind))
+        path = _Value("".join(piece.text for piece in self.pieces), "nodes", may_round=_any_rounds(self.pieces))
+        self.operands.append(self.pieces[0] if len(self.pieces) == 1 else path)
         self.pieces.clear()
         while self.operators and _PRECEDENCE[self.operators[-1]] >= precedence:
             operator, right = self.operators.pop(), self.operands.pop()
             if operator == _NEGATION:
-                self.operands.append(_Value(f"- {_number(right)}", "number"))
+                self.operands.append(right._replace(text=f"- {_number(right)}", type="number"))
             else:
-                self.operands.append(_applied(operator, self.operands.pop(), right))
+                self.operands.append(_operation(operator, self.operands.pop(), right))
 
     def end_argument(self) -> list[_Value]:
         """The arguments so far."""
@@ -79,10 +95,10 @@ class _Bracket:
         return self.arguments
 
 
-def with_exact_numbers(tokens: Iterable[Token]) -> str | None:
+def with_exact_numbers(tokens: Iterable[Token]) -> Rewritten | None:
     """The expression with its guards; None if it would grow too long.
 
-    >>> with_exact_numbers([Token("a", "name"), Token(">", "operator"), Token("5", "number")])
+    >>> with_exact_numbers([Token("a", "name"), Token(">", "operator"), Token("5", "number")]).text
     "(a)[not(contains(., 'e') or contains(., 'E') or normalize-space() = '-')] > 5"
     """
     # Not recursive, because stored queries may nest deeper than Python's calls.
@@ -102,12 +118,40 @@ def with_exact_numbers(tokens: Iterable[Token]) -> str | None:
                 current.end_argument()
             elif text in (")", "]"):
                 brackets.pop()
-                brackets[-1].pieces.append(_closed(text, current.function, current.end_argument()))
+                brackets[-1].pieces.append(_bracketed(text, current.function, current.end_argument()))
+            elif kind == "number":
+                is_count = text.isdecimal() and len(text) <= _COUNT_DIGITS
+                current.pieces.append(_Value(text, "number", is_count, len(text.replace(".", "")) > _EXACT_DIGITS))
             else:
-                current.pieces.append(_Value(text, _LITERALS.get(kind, "nodes")))
-        return brackets[0].end_argument()[0].text
+                current.pieces.append(_Value(text, "string" if kind == "text" else "nodes"))
+        whole = brackets[0].end_argument()[0]
+        return Rewritten(whole.text, whole.may_round)
     except OverflowError:
         return None
+
+
+def _any_rounds(values: Iterable[_Value]) -> bool:
+    return any(each.may_round for each in values)
+
+
+def _bracketed(bracket: str, function: str | None, arguments: list[_Value]) -> _Value:
+    """As `_closed`, with what is known of its rounding. libxml2 writes 15 digits, and exponents from 1e9 on."""
+    texts = arguments[: _FIRST_NUMBER.get(function, len(arguments))] if function in _READ_TEXT else []
+    formats = any(each.type == "number" and not each.is_count for each in texts)
+    is_count = function in _COUNTS or (function is None and bracket == ")" and arguments[0].is_count)
+    may_round = formats or function == "sum" or _any_rounds(arguments)
+    return _closed(bracket, function, arguments)._replace(is_count=is_count, may_round=may_round)
+
+
+def _operation(operator: str, left: _Value, right: _Value) -> _Value:
+    """As `_applied`, with what is known of its rounding. libxml2 may misread the last bit of a fraction such as 1.14.
+
+    That does not change the order of numbers, but it does change the results of arithmetic.
+    """
+    is_exact = left.is_count and right.is_count
+    may_round = _any_rounds((left, right)) or (_PRECEDENCE[operator] >= _PRECEDENCE["+"] and not is_exact)
+    is_count = is_exact and operator in ("+", "-", "mod")
+    return _applied(operator, left, right)._replace(is_count=is_count, may_round=may_round)
 
 
 def _closed(bracket: str, function: str | None, arguments: list[_Value]) -> _Value:

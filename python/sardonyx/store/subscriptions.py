@@ -464,7 +464,12 @@ def _change(database: Database) -> Iterator[tuple[sa.Connection, sa.TableClause,
     with database.writing() as connection:
         connection.exec_driver_sql(f"CREATE TEMPORARY TABLE sardonyx_incoming ({columns})")
         version = next_version(connection)
+        # Triggers record direct writes as changes. Those of PostgreSQL tell this transaction by its temporary table.
+        if schema == "temp":
+            connection.execute(sa.update(tables.store).values(is_registering=True))
         yield connection, sa.table("sardonyx_incoming", *map(sa.column, _COLUMNS), schema=schema), version
+        if schema == "temp":
+            connection.execute(sa.update(tables.store).values(is_registering=None))
         connection.exec_driver_sql(f"DROP TABLE {schema}.sardonyx_incoming")
 
 

@@ -234,7 +234,8 @@ $$;
 
 -- A document for xpath(). libxml2 compares an element with a text by a hash of the first two characters, which is
 -- wrong if markup comes before the second. Nobody compares with texts that start with indentation.
-CREATE OR REPLACE FUNCTION sardonyx_verifiable(document_id text, payload bytea) RETURNS xml LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION sardonyx_verifiable(document_id text, payload bytea, filters bigint[])
+RETURNS xml LANGUAGE plpgsql AS $$
 DECLARE
     content xml := document_content(payload);
 BEGIN
@@ -245,6 +246,17 @@ BEGIN
         RAISE WARNING 'sardonyx: an element of document % has markup before its second character, so filters may miss it',
             quote_literal(document_id)
             USING HINT = 'Compare string(a) in place of the element a, or use Store.publish.';
+    END IF;
+    -- libxml2 may round a fraction of over 15 digits to the other side of a bound. A filter that reads text as a number
+    -- has one of the two guards of numbers.py.
+    IF content::text ~ '[>"'']\s*-?(?=[0-9]*[.][0-9]*\s*[<"''])[0-9.]{17}' THEN
+        IF EXISTS (
+            SELECT FROM verification AS k
+            WHERE k.number = ANY (filters) AND (k.xpath LIKE '%contains(., ''E'')%' OR k.xpath LIKE '%''eE|''%')
+        ) THEN
+            RAISE WARNING 'sardonyx: document % has a fraction of over 15 digits, which filters may round wrongly',
+                quote_literal(document_id) USING HINT = 'Write at most 15 digits, or use Store.publish.';
+        END IF;
     END IF;
     RETURN content;
 END
@@ -403,7 +415,7 @@ BEGIN
             WHEN a.answer <> 'true' THEN a.answer END
     FROM undecided AS u
     CROSS JOIN LATERAL (
-        SELECT sardonyx_verifiable(k.document_id, k.payload) AS content FROM document AS k
+        SELECT sardonyx_verifiable(k.document_id, k.payload, u.numbers::bigint[]) AS content FROM document AS k
         WHERE k.number = u.document OFFSET 0
     ) AS d
     CROSS JOIN LATERAL unnest(u.numbers) AS n (number)
@@ -690,18 +702,6 @@ BEGIN
 END
 $$;
 
--- Sardonyx raises the store's version in every transaction that changes subscriptions, before it writes them. Whatever
--- follows the store finds changes by that version.
-CREATE OR REPLACE FUNCTION sardonyx_subscription_written() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
-BEGIN
-    IF NOT EXISTS (SELECT FROM store WHERE xmin = pg_current_xact_id()::xid) THEN
-        RAISE WARNING 'sardonyx: this % of subscription bypasses registration, so it is not checked, and matching misses it',
-            TG_OP USING HINT = 'Use Store.register_many and Store.unregister, or sardonyx relational register and unregister.';
-    END IF;
-    RETURN NULL;
-END
-$$;
-
 -- Names mean the tables and functions beside these, whatever a caller's search_path and temporary tables are. The other
 -- functions use only pg_catalog, and a setting would keep them from being inlined.
 DO $$ DECLARE
@@ -710,7 +710,7 @@ BEGIN
     FOREACH own IN ARRAY ARRAY[
         'tag_path_numbers(text[])', 'document_nodes(bytea, text)', 'find_matches(bigint[], boolean, boolean)',
         'matching_subscriptions(bigint[], boolean, boolean)', 'notifications_of(bigint)', 'publish_document()',
-        'match_waiting()', 'sardonyx_subscription_written()'
+        'match_waiting()'
     ] LOOP
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', own, current_schema());
     END LOOP;
@@ -722,14 +722,3 @@ CREATE OR REPLACE TRIGGER publish_document AFTER INSERT ON document REFERENCING 
 FOR EACH STATEMENT EXECUTE FUNCTION publish_document();
 CREATE OR REPLACE TRIGGER sardonyx_payload_updated AFTER UPDATE OF payload ON document
 FOR EACH ROW WHEN (OLD.payload <> NEW.payload) EXECUTE FUNCTION publish_document();
--- Replacing the trigger would wait for all writers of subscriptions.
-DO $$ BEGIN
-    IF NOT EXISTS (
-        SELECT FROM pg_trigger WHERE tgrelid = 'subscription'::regclass AND tgname = 'sardonyx_subscription_written'
-    ) THEN
-        CREATE TRIGGER sardonyx_subscription_written
-        AFTER INSERT OR DELETE OR TRUNCATE
-            OR UPDATE OF subscription_id, query, language, namespaces, ignore_namespaces, stream, notify_empty, delay_seconds
-        ON subscription FOR EACH STATEMENT EXECUTE FUNCTION sardonyx_subscription_written();
-    END IF;
-END $$;

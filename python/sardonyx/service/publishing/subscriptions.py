@@ -17,7 +17,7 @@ from sardonyx.service.areas.selection import Areas
 from sardonyx.service.publishing.references import Streams
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store import SavedIndex, Store
-from sardonyx.store.db.database import installation_lags, undecidable_in_database
+from sardonyx.store.db.database import ROUNDING, installation_lags, rounding_in_database, undecidable_in_database
 from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.scope import Scope
 from sardonyx.subscriptions.cautions import caution
@@ -110,11 +110,16 @@ class LiveSubscriptions:
         return [] if index.never_matching(ids) else [caution(subscription_id, why) for _, why in index.warnings(ids)]
 
     def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
-        """A warning if in-database matching cannot decide this subscription, or any of a scope."""
+        """Warnings if in-database matching cannot decide this subscription, or any of a scope, or may do so wrongly."""
         letters = undecidable_in_database(self.store, subscription_id)
-        letters = [scope.record(each) for each in letters if str(each.subscription_id).startswith(scope.prefix)]
-        more = f" (and {len(letters) - 1:,} more in the store)" if len(letters) > 1 else ""
-        return tuple(f"subscription {each.subscription_id!r}{more}: {each.message}" for each in letters[:1])
+        undecided = [(str(each.subscription_id), each.message) for each in letters]
+        rounding = [(name, ROUNDING) for name in rounding_in_database(self.store, subscription_id)]
+        warnings = []
+        for found in (undecided, rounding):
+            own = [(scope.shown(name), reason) for name, reason in found if name.startswith(scope.prefix)]
+            more = f" (and {len(own) - 1:,} more in the store)" if len(own) > 1 else ""
+            warnings += [f"subscription {name!r}{more}: {reason}" for name, reason in own[:1]]
+        return tuple(warnings)
 
     def _update_database(self, patience: float = 3600) -> None:
         from sardonyx.relational import update  # slow to import, and rarely needed

@@ -23,6 +23,8 @@ STORE = Component(
         *(str(key.name) for table in _TABLES for key in table.constraints - table.foreign_key_constraints),
         *(f"{table.name}_number_seq" for table in _TABLES if "number" in table.columns),
     ],
+    functions=["sardonyx_record_change"],
+    triggers=[f"sardonyx_subscription_{each}" for each in ("replacing", "inserted", "updating", "updated", "deleting")],
 )
 """What the migrations create."""
 
@@ -51,7 +53,6 @@ INSTALLATION = Component(
         "notifications_of",
         "number_key",
         "publish_document",
-        "sardonyx_subscription_written",
         "sardonyx_verifiable",
         "tag_path_numbers",
         "xpath_answer",

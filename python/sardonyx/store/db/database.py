@@ -32,6 +32,13 @@ _TO_DRAIN = {
     tables.waiting_document: ("SELECT", "UPDATE"),
 }
 
+MAY_ROUND = " and 'may round'"
+"""Ends each expression in `verification` that `ROUNDING` applies to, without changing its value."""
+ROUNDING = (
+    "in-database matching may answer it wrongly, because it computes with a document's numbers or with fractions, "
+    "turns a number into text, or has a number of over 15 digits, and PostgreSQL rounds and formats numbers "
+    "differently; compare with a margin, or publish through a `Matcher` or the service"
+)
 _BEYOND = {
     "xpath": "it calls a function that XPath 1.0 lacks, such as sx:lookup, or is too large for xpath()",
     "xpath3": "xpath() knows only XPath 1.0",
@@ -256,6 +263,19 @@ def undecidable_in_database(database: Database, subscription_id: str | None = No
         DeadLetter("unsupported", f"in-database matching cannot decide it, because {reason}: {outcome}", None, name)
         for name, reason in sorted(reasons.items())
     ]
+
+
+def rounding_in_database(database: Database, subscription_id: str | None = None) -> list[str]:
+    """The ids of the filters that `ROUNDING` applies to; of all, or of the one with this id. Thread-safe."""
+    if database.engine.dialect.name != "postgresql":
+        return []
+    asked = sa.text(
+        "SELECT s.subscription_id FROM verification AS v JOIN subscription AS s ON s.number = v.number "
+        f"WHERE v.xpath LIKE :marked {'' if subscription_id is None else 'AND s.subscription_id = :id'} ORDER BY 1"
+    )
+    values = {"marked": f"%{MAY_ROUND}", "id": subscription_id}
+    with database.reading() as connection:
+        return list(connection.scalars(asked, values)) if _is_installed(database, connection) else []
 
 
 def _is_installed(database: Database, connection: sa.Connection) -> bool:
