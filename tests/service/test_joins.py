@@ -137,6 +137,24 @@ def test_a_state_of_a_former_store(tmp_path: Path) -> None:
     asyncio.run(service.close())
 
 
+def test_an_older_state_under_the_newest_name_is_rebuilt(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def run() -> None:
+        first = make(tmp_path)
+        first.register(Subscription("shipped", SHIPPED, "xscl"))
+        folder = tmp_path / "data" / "joins"
+        (older,) = (path.read_bytes() for path in folder.glob("*.state"))
+        await first.publish(order("o1", "A"))
+        await first.close()
+        (newest,) = folder.glob("*-1.state")
+        newest.write_bytes(older)
+        second = make(tmp_path)
+        assert (await second.publish(ship("s1", "A"))).subscriptions == ("shipped",)
+        await second.close()
+
+    asyncio.run(run())
+    assert "-0.state', which covers other documents" in caplog.text
+
+
 def test_documents_of_one_request_follow_each_other(tmp_path: Path) -> None:
     """Their times of arrival rise strictly."""
     service = make(tmp_path)

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
+from datetime import datetime
 
 import pyarrow as pa
 import sqlalchemy as sa
@@ -99,6 +100,17 @@ def first_with_area(connection: sa.Connection, since: int) -> str | None:
         sa.select(known.subscription_id).where(known.version > since, known.area.is_not(None)).limit(1)
     )
     return found
+
+
+def last_changed_at(connection: sa.Connection, version: int) -> datetime | None:
+    """The time of the last registration or removal up to a version, of those that no later change has replaced."""
+    moments = (
+        connection.scalar(
+            sa.select(each.changed_at).where(each.version <= version).order_by(each.version.desc()).limit(1)
+        )
+        for each in (tables.subscription.c, tables.unregistered.c)
+    )
+    return max(filter(None, moments), default=None)
 
 
 def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:

@@ -22,6 +22,8 @@ from sardonyx.system.folders import numbered
 
 __all__ = ["OperatorJoins"]
 
+_HEADER = b"Sardonyx join state "
+"""Begins the first line of a file, which repeats the file's name. Files of release 0.2.0 and earlier lack that line."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -124,8 +126,8 @@ class OperatorJoins(JoinMemory):
                     # The store was restored from a backup.
                     path.unlink(missing_ok=True)
                 elif all(number > snapshot.document for _, snapshot in stored):
-                    yield f"the state file '{path}'", Snapshot(number, path.read_bytes())
-            except OSError as error:
+                    yield f"the state file '{path}'", Snapshot(number, _content(path))
+            except (OSError, ValueError) as error:
                 _log.error("rebuilding the join state of the operator from stored documents: %s", error)
         for place, snapshot in stored:
             self._written = _digest(snapshot)
@@ -142,11 +144,22 @@ class OperatorJoins(JoinMemory):
             return
         else:
             kept = self._folder / f"{self._name}-{snapshot.document}.state"
-            durable.write_bytes(kept, snapshot.content)
+            durable.write_bytes(kept, b"%s%s\n%s" % (_HEADER, kept.name.encode(), snapshot.content))
         # Files with greater numbers are of a store that a backup replaced, or of documents that are deleted.
         for _, path in self._files():
             if path != kept:
                 path.unlink(missing_ok=True)
+
+
+def _content(path: Path) -> bytes:
+    """The state in a file. Raises `ValueError` if it was written for another store or after another document."""
+    stored = path.read_bytes()
+    if not stored.startswith(_HEADER):
+        return stored
+    line, _, content = stored.partition(b"\n")
+    if (name := line.removeprefix(_HEADER)[:200].decode(errors="replace")) != path.name:
+        raise ValueError(f"the state file '{path}' is a copy of {name!r}, which covers other documents")
+    return content
 
 
 def _digest(snapshot: Snapshot) -> tuple[int, bytes]:

@@ -16,7 +16,7 @@ from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
-from sardonyx.store.changes import load, read_areas, read_changes, read_in_force, read_with_lookups
+from sardonyx.store.changes import last_changed_at, load, read_areas, read_changes, read_in_force, read_with_lookups
 from sardonyx.store.store import Store
 from sardonyx.subscriptions.lookups import rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS
@@ -25,13 +25,16 @@ from sardonyx.system.locations import local_path
 
 __all__ = ["SavedIndex"]
 
+_CLOCK_SECONDS = 2.0
+"""How far the database's clock may be ahead of the file system's before an index is rebuilt without need."""
+
 
 class SavedIndex:
     """The subscriptions of a store as a broker, updated incrementally.
 
     `folder` holds one index file for each store. Opening loads it, if it is there, and applies the later changes.
-    Remove the file when you restore the store from a backup: a file that is newer than the store is noticed, but not
-    once the store has had as many changes again. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for
+    If the store was restored from a backup, the file is discarded: its version is ahead of the store's, or the store
+    reached that version after the file was written. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for
     one that has none any more) before the broker matches them. Subscriptions with look-ups are in `refused`,
     unless it `skips_lookups` for a caller that matches them. Thread-safe.
 
@@ -79,7 +82,7 @@ class SavedIndex:
         files = self._files()
         current = self._store.version
         for version, path in files:
-            if version > current:
+            if version > current or self._is_older_than(path, version):
                 # The store was restored from a backup, and its changes since then are others.
                 path.unlink(missing_ok=True)
                 continue
@@ -88,6 +91,15 @@ class SavedIndex:
             except IndexFormatError as error:
                 warnings.warn(f"the index is rebuilt from the store: {error}", stacklevel=3)
         return Broker(settings), 0
+
+    def _is_older_than(self, path: Path, version: int) -> bool:
+        """Whether a file was written before the store made the change that the file claims to include."""
+        with self._store.reading() as connection:
+            moment = last_changed_at(connection, version)
+        try:
+            return moment is not None and moment.timestamp() > path.stat().st_mtime + _CLOCK_SECONDS
+        except FileNotFoundError:  # another process has saved a later version
+            return True
 
     def refresh(self) -> int:
         """Apply what changed in the store; returns the version that the broker now has.
