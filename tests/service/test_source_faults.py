@@ -119,6 +119,39 @@ def test_blocking_calls_that_hang_take_no_threads_from_the_service(tmp_path):
     asyncio.run(test())
 
 
+def test_calls_that_hang_in_to_thread_stop_only_their_source(tmp_path):
+    may_end, calls = threading.Event(), []
+
+    class Blocking(Source):
+        timeout_seconds = 0.02
+
+        async def batches(self):
+            await asyncio.to_thread(lambda: (calls.append(1), may_end.wait()))
+            yield Batch([Message("<a/>", "a")])
+
+    class Working(Source):
+        async def batches(self):
+            yield Batch([Message(await asyncio.to_thread(str, "<b/>"), "b")])
+
+    async def test():
+        poller = poller_of(service := make(tmp_path), source := Blocking())
+        try:
+            async with asyncio.timeout(60):
+                while len(calls) < 32:  # the loop's own pool has no more
+                    await poller.look()
+                await poller.look()
+                await Poller(service, "s", Given(label="other", make=lambda _: Working(), interval=1)).look()
+            assert (ids(service), len(calls)) == (["b"], 32)
+        finally:
+            may_end.set()
+        source.timeout_seconds = None
+        await poller.look()
+        assert (sorted(ids(service)), len(calls)) == (["a", "b"], 33)
+        await service.close()
+
+    asyncio.run(test())
+
+
 def test_a_busy_service_neither_times_a_source_out_nor_exhausts_its_generator(tmp_path, monkeypatch):
     async def test():
         service, source = make(tmp_path), Scripted(lambda: Batch(Message("<a/>", name) for name in "ab"))

@@ -4,13 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import partial
 from typing import Any, TypeVar
+from weakref import WeakSet
 
-__all__ = ["in_daemon_thread"]
+__all__ = ["OwnThreads", "in_daemon_thread"]
 
 _T = TypeVar("_T")
+_OWN_THREADS = 32
+"""As many as the default executor of an event loop has at most."""
+_current: ContextVar[OwnThreads | None] = ContextVar("sardonyx_own_threads", default=None)
+_prepared: WeakSet[asyncio.AbstractEventLoop] = WeakSet()
 
 
 def in_daemon_thread(
@@ -40,3 +48,72 @@ def in_daemon_thread(
     except RuntimeError as error:
         running.set_exception(error)
     return running
+
+
+class OwnThreads:
+    """Threads for foreign code, in place of those of the event loop's default executor. For one event loop."""
+
+    def __init__(self, name: str) -> None:
+        self._name, self._slots = name, asyncio.Semaphore(_OWN_THREADS)
+        self._calls: set[asyncio.Task[None]] = set()
+
+    @contextmanager
+    def used_by(self, caller: object) -> Iterator[None]:
+        """Inside, and in tasks that begin there, `asyncio.to_thread` takes these threads if `caller` is foreign.
+
+        That wraps the running loop's default executor, which goes on serving all other code.
+        """
+        if type(caller).__module__.startswith("sardonyx."):
+            yield
+            return
+        if (loop := asyncio.get_running_loop()) not in _prepared:
+            _prepared.add(loop)
+            loop.set_default_executor(_ByCaller(getattr(loop, "_default_executor", None)))
+        token = _current.set(self)
+        try:
+            yield
+        finally:
+            _current.reset(token)
+
+    def submit(self, work: Callable[[], _T]) -> Future[_T]:
+        """Call `work` once a thread is free, unless the future is cancelled before."""
+        result: Future[_T] = Future()
+
+        def run() -> None:
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(work())
+                except BaseException as error:  # noqa: BLE001  the caller gets it
+                    result.set_exception(error)
+
+        async def start() -> None:
+            await self._slots.acquire()
+            running = in_daemon_thread(self._name, self._slots, run)
+            if running.done() and (error := running.exception()) and result.set_running_or_notify_cancel():
+                result.set_exception(error)
+
+        self._calls.add(call := asyncio.create_task(start()))
+        call.add_done_callback(self._calls.discard)
+        result.add_done_callback(lambda _: result.cancelled() and call.cancel())
+        return result
+
+
+class _ByCaller(ThreadPoolExecutor):
+    """A default executor that hands each call to the caller's `OwnThreads`, or else to the former executor."""
+
+    def __init__(self, former: Executor | None) -> None:
+        super().__init__(thread_name_prefix="asyncio")
+        self._former = former
+
+    def submit(self, work: Callable[..., _T], /, *arguments: Any, **keywords: Any) -> Future[_T]:
+        """The event loop calls this in the context of the task that wants a thread."""
+        call = partial(work, *arguments, **keywords)
+        if (own := _current.get()) is not None:
+            return own.submit(call)
+        return super().submit(call) if self._former is None else self._former.submit(call)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """End the shared threads. Those of `OwnThreads` are daemons, which nobody waits for."""
+        super().shutdown(wait, cancel_futures=cancel_futures)
+        if self._former is not None:
+            self._former.shutdown(wait, cancel_futures=cancel_futures)

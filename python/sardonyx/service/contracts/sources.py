@@ -137,10 +137,7 @@ class Source(ABC):
         """Release what outlives a call of `batches`."""
 
     async def in_thread(self, blocking: Callable[..., _T], *arguments: Any) -> _T:
-        """Call a blocking function in a new thread, up to eight at a time. After a timeout the thread runs on.
-
-        Calls that hang in `asyncio.to_thread` would use up the threads that the whole service needs.
-        """
+        """Call a blocking function in a new thread, up to eight at a time. After a timeout the thread runs on."""
         await self.__threads.acquire()
         return await asyncio.shield(in_daemon_thread(type(self).__name__, self.__threads, blocking, *arguments))
 

@@ -13,7 +13,7 @@ from typing import Any, cast, get_args
 
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.transports import Outcome, OutgoingMessage, Transport, Verdict
-from sardonyx.system.threads import in_daemon_thread
+from sardonyx.system.threads import OwnThreads, in_daemon_thread
 
 __all__ = ["Attempt", "Supervised"]
 
@@ -80,6 +80,7 @@ class Supervised:
         self.name, self.transport, self._clock = name, transport, clock
         self._is_inline = is_inline
         self._threads = asyncio.Semaphore(_THREADS)
+        self._own_threads = OwnThreads(f"channel {name}")
         self._unfinished: dict[str, asyncio.Future[Any]] = {}
         """By endpoint, a call that still runs although nobody waits for it. A further one could overtake it."""
         self._log_at = float("-inf")
@@ -124,13 +125,13 @@ class Supervised:
                 if earlier := self._unfinished.get(endpoint_id):
                     await asyncio.wait([earlier])
                 if inspect.iscoroutinefunction(work):
-                    running = asyncio.create_task(work(*arguments))
+                    running = self._start(work(*arguments))
                 else:
                     await self._threads.acquire()
                     running = in_daemon_thread(f"channel {self.name}", self._threads, work, *arguments)
                     await asyncio.wait([running])
                     if inspect.isawaitable(result := running.result()):
-                        running = asyncio.ensure_future(result)
+                        running = self._start(result)
                 await asyncio.wait([running])
         except TimeoutError:
             if running is None or not running.done():
@@ -141,6 +142,10 @@ class Supervised:
         if running.cancelled():  # raising that here would end the endpoint's worker
             raise RuntimeError("the connector cancelled its own call")
         return running.result()
+
+    def _start(self, call: Awaitable[Any]) -> asyncio.Future[Any]:
+        with self._own_threads.used_by(self.transport):
+            return asyncio.ensure_future(call)
 
     def _abandon(self, endpoint_id: str, running: asyncio.Future[Any]) -> None:
         def forget(_: object) -> None:

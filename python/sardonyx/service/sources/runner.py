@@ -20,6 +20,7 @@ from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.health import Health
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.system.threads import OwnThreads
 
 __all__ = ["Runner", "printable"]
 
@@ -43,18 +44,6 @@ def printable(text: str, characters: int = 1000) -> str:
     return FORBIDDEN_CHARACTERS.sub("\ufffd", mask_tokens(_PASSWORD.sub("***@", text))[:characters])
 
 
-async def _in_time(source: Source, action: str, step: Awaitable[_T]) -> _T:
-    """Await a step of a source. After its timeout the step is cancelled, and once more if its clean-up hangs too."""
-    limit = asyncio.timeout(seconds := source.timeout_seconds)
-    try:
-        async with asyncio.timeout(None if seconds is None else seconds + _CLOSE_SECONDS), limit:
-            return await step
-    except TimeoutError:
-        if not limit.expired():
-            raise
-        raise SourceError(f"it did not {action} within {seconds:g} s, its connector's timeout_seconds") from None
-
-
 class Runner:
     """Runs one source. No error of the source or the store ends it, or reaches another source. For one event loop."""
 
@@ -75,6 +64,7 @@ class Runner:
         self._shared, self._make, self._poll_seconds = shared, make, poll_seconds
         self._workers = workers or nullcontext()
         self._source: Source | None = None
+        self._threads = OwnThreads(f"source {name}")
         self._report_at = 0.0
         self._is_stopping = False
 
@@ -124,18 +114,18 @@ class Runner:
         try:
             batches = source.batches()
             try:
-                while (batch := await _in_time(source, "yield a batch", anext(batches, _END))) is not _END:
+                while (batch := await self._in_time(source, "yield a batch", anext(batches, _END))) is not _END:
                     if not isinstance(batch, Batch):
                         raise SourceError(f"batches must yield Batch, but the connector gave {type(batch).__name__}")
                     await self._publish(source, batch)
                     memory.note(batch.marks)
-                    await _in_time(source, "acknowledge a batch", source.acknowledge(batch))
+                    await self._in_time(source, "acknowledge a batch", source.acknowledge(batch))
                     problem = batch.problem or problem
                     if self._poll_seconds is None:
                         await self._note_working(batch, time.monotonic() - began)
                     await asyncio.sleep(0)  # a source that never waits must not hold up the service
             finally:
-                await _in_time(source, "disconnect", batches.aclose())
+                await self._in_time(source, "disconnect", batches.aclose())
         except (Exception, asyncio.CancelledError) as error:
             # Client libraries cancel their own futures when a connection is lost.
             if self._is_stopping:
@@ -145,6 +135,18 @@ class Runner:
             return await self._fail(SourceError("the connection has ended"))
         await self._report(problem, timedelta(seconds=self._poll_seconds), is_partial=True)
         return self._poll_seconds
+
+    async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
+        """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""
+        limit = asyncio.timeout(seconds := source.timeout_seconds)
+        try:
+            async with asyncio.timeout(None if seconds is None else seconds + _CLOSE_SECONDS), limit:
+                with self._threads.used_by(source):
+                    return await step
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            raise SourceError(f"it did not {action} within {seconds:g} s, its connector's timeout_seconds") from None
 
     async def _read_in_task(self) -> float:
         """A source may cancel the task that it runs in, as its `TaskGroup` does. That must not look like a shutdown."""
@@ -216,6 +218,7 @@ class Runner:
         self.health.log_duplicates(is_last=True)
         try:
             if self._source is not None:
-                await asyncio.wait_for(self._source.close(), _CLOSE_SECONDS)
+                with self._threads.used_by(self._source):
+                    await asyncio.wait_for(self._source.close(), _CLOSE_SECONDS)
         except Exception:
             _logger.exception("closing %s failed", self.health.name)
