@@ -113,6 +113,21 @@ def test_a_file_that_is_replaced_under_the_same_time_is_reported_once(spark, tmp
     assert told(caplog) == {"replaced": ["after.xml"]}
 
 
+def test_a_remote_file_that_is_replaced_under_the_same_time_is_reported_by_its_size(spark, tmp_path, caplog):
+    inbox = tmp_path / "in"
+    for name in ("replaced.xml", "kept.xml"):
+        dated(inbox, name, 1)
+    uri, options = mount(tmp_path)
+    settings = pipeline(tmp_path, {"path": f"{uri}/in", "options": options})
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {}
+    before = (inbox / "replaced.xml").stat()
+    drop(inbox, "replaced.xml", "<order>new</order>")
+    os.utime(inbox / "replaced.xml", ns=(before.st_atime_ns, before.st_mtime_ns))
+    run_pipeline(settings, spark=spark)
+    assert told(caplog) == {"replaced": ["replaced.xml"]}
+
+
 @pytest.mark.parametrize("is_stream", [False, True])
 def test_skipped_names_are_reported(spark, tmp_path, caplog, is_stream):
     inbox = tmp_path / "in [2024]"

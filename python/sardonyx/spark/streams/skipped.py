@@ -35,6 +35,9 @@ _OPENED = "sardonyx-files.json"
 _CHECKED = "sardonyx-checked.json"
 """`offset`: the last entry of Spark's log at the last check. `ctime_ns`: the latest status change of its files then."""
 
+_SIZES = "sardonyx-sizes.json"
+"""By path, the size at the last check of each remote file that the stream has taken, and that is still there."""
+
 _Opened = tuple[int, int] | None
 """The modification time in milliseconds and the `st_ctime_ns` of a file, if its task waited for its writer."""
 
@@ -83,10 +86,10 @@ class _Replacements:
         self._before: dict[str, int] = checkpoint.read_json(_CHECKED) or {"offset": -1, "ctime_ns": 0}
         self._now = {**self._before, "offset": -1}
 
-    def is_touched(self, path: str, offset: int, opened_ns: int | None) -> bool:
+    def is_touched(self, file: Listed, offset: int, opened_ns: int | None) -> bool:
         """Whether a file of Spark's log has changed since a task opened it, or else since the last check."""
         try:
-            changed_ns = os.stat(path).st_ctime_ns
+            changed_ns = os.stat(file.path).st_ctime_ns
         except OSError:  # deleted since the listing
             return False
         self._now = {"offset": max(self._now["offset"], offset), "ctime_ns": max(self._now["ctime_ns"], changed_ns)}
@@ -98,6 +101,25 @@ class _Replacements:
         """Make this check the last one."""
         if self._now != self._before:
             self._checkpoint.write_json(_CHECKED, self._now)
+
+
+class _Resizings:
+    """One check of remote files by their sizes: Hadoop tells no time of the last status change."""
+
+    def __init__(self, checkpoint: Folder) -> None:
+        self._checkpoint = checkpoint
+        self._before: dict[str, int] = checkpoint.read_json(_SIZES) or {}
+        self._now: dict[str, int] = {}
+
+    def is_touched(self, file: Listed, _offset: int, _opened_ns: int | None) -> bool:
+        """Whether a file of Spark's log has another size than at the last check."""
+        self._now[file.path] = file.size
+        return self._before.get(file.path, file.size) != file.size
+
+    def save(self) -> None:
+        """Make this check the last one."""
+        if self._now != self._before:
+            self._checkpoint.write_json(_SIZES, self._now)
 
 
 class SkippedFiles:
@@ -221,13 +243,14 @@ class SkippedFiles:
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0
         changed: dict[str, Listed] = {}
-        replacements = _Replacements(folder) if HadoopPath(self._spark, path, self._files.options).is_local else None
+        is_local = HadoopPath(self._spark, path, self._files.options).is_local
+        replacements = _Replacements(folder) if is_local else _Resizings(folder)
         for logged in checkpoint.logs.files():
             # Under a limit on the age of files, Spark forgets a name and can take it again.
             file = files.pop(logged.path, None) or changed.pop(logged.path, None)
             newest_ms = max(newest_ms, logged.modified_ms)
             opened_ms, opened_ns = self._unmatched.get(logged.path) or (None, None)
-            is_touched = file and replacements and replacements.is_touched(file.path, logged.offset, opened_ns)
+            is_touched = file and replacements.is_touched(file, logged.offset, opened_ns)
             if logged.offset > offset:
                 continue
             is_new, was_opened = logged.offset > self._checked_offset, logged.path in self._unmatched
@@ -244,8 +267,7 @@ class SkippedFiles:
                 yield "replaced", file
         yield from (("changed", file) for file in changed.values())
         self._checked_offset = offset
-        if replacements is not None:
-            replacements.save()
+        replacements.save()
         if read_later != stored:
             folder.write_json(_OPENED, read_later)
         if (age := self._files.option("maxFileAge") or "7d") != ANY_FILE_AGE["maxFileAge"]:
