@@ -91,6 +91,19 @@ def test_a_feed_that_moves_faster_than_it_is_polled_is_reported(tmp_path, caplog
     run(tmp_path, test)
 
 
+def test_a_short_feed_is_reported_at_first_and_then_if_it_keeps_moving(tmp_path, caplog):
+    clock = SimulatedClock()
+
+    async def test(_service, reader, site):
+        for entry, warnings in (("a", 0), ("b", 1), ("b", 1), ("c", 1), ("d", 2)):
+            site.put("/feed", rss(item(entry)))
+            clock.move(timedelta(hours=2))
+            await reader.look()
+            assert caplog.text.count("its only entry changed between two polls") == warnings
+
+    run(tmp_path, test, clock=clock)
+
+
 def test_an_alert_that_leaves_the_feed_before_it_was_fetched_is_a_dead_letter(tmp_path):
     async def test(service, reader, site):
         lost = item("a", link="/lost.xml?token=secret")
@@ -139,3 +152,5 @@ def test_an_area_gets_a_warning_where_the_database_cannot_compare_it(tmp_path, d
         install(service.store)
         assert "compare areas" in client.put("/v1/subscriptions/near", json=fields).json()["warnings"][-1]
         assert "compare areas" not in client.put("/v1/subscriptions/all", json={"query": "/*"}).text
+        (warning,) = client.put("/v1/subscriptions/sum", json={"query": "/a[b + c > 1]"}).json()["warnings"][-1:]
+        assert warning.startswith("subscription 'sum': in-database matching may answer it wrongly")

@@ -31,8 +31,10 @@ _IN_STREAM = sa.select(_document.number, _document.document_id, _document.payloa
     _document.stream == sa.bindparam("stream")
 )
 _BY_IDS = _IN_STREAM.where(_document.document_id.in_(sa.bindparam("ids", expanding=True)))
+_BY_NUMBERS = _IN_STREAM.where(_document.number.in_(sa.bindparam("numbers", expanding=True)))
 _BY_ALIAS = (
-    _IN_STREAM.join(tables.document_alias)
+    _IN_STREAM.with_only_columns(_document.number)
+    .join(tables.document_alias)
     .where(_alias.alias == sa.bindparam("alias"), _alias.document < sa.bindparam("before"))
     .order_by(_alias.document.desc())
     .limit(_NAMESAKES)
@@ -54,6 +56,8 @@ _KNOWN_IDS = {
     "WHERE stream = %s AND document_id = ANY(ARRAY(SELECT json_array_elements_text(%s::json)))",
 }
 _NO_BOUND = 2**63 - 1
+_REPEAT = "="
+"""Begins the aliases that are repeat keys."""
 
 
 class Found(NamedTuple):
@@ -82,10 +86,15 @@ class Lookup:
             for each in self._read(_BY_IDS, stream, ids=names[start : start + _IDS])
         }
 
-    def by_stated_id(self, stream: str | None, sender: str | None, name: str, before: int) -> list[Found]:
-        """Documents below a number that have an id, or were given it with this sender as an alias."""
+    def by_stated_id(
+        self, stream: str | None, sender: str | None, name: str, before: int, read: dict[int, Found] | None = None
+    ) -> list[Found]:
+        """Documents below a number that have an id, or were given it with this sender as an alias.
+
+        `read` collects the documents with aliases by number, so that a series of calls reads each envelope once.
+        """
         direct = [each for each in self.by_ids(stream, [name]).values() if each.number < before]
-        aliased = self._read(_BY_ALIAS, stream, alias=_digest(sender, name), before=before)
+        aliased = self._by_alias(stream, _digest(sender, name), before, {} if read is None else read)
         return list({each.number: each for each in (*direct, *aliased)}.values())
 
     def add_aliases(self, documents: Iterable[tuple[Found, Sequence[StatedId], Sequence[StatedId]]]) -> None:
@@ -100,31 +109,57 @@ class Lookup:
                 rows.append((number, "" if name == document.document_id else _digest(sender, name)))
             for sender, name in referenced:
                 rows.append((number, f">{_digest(sender, name)}"))
+        self._add_aliases(rows)
+
+    def add_repeat_keys(self, keys: Iterable[tuple[int, str]]) -> None:
+        """Record, by the numbers of documents, the hashes by which `known_repeat_keys` recognises their repeats."""
+        self._add_aliases([(number, _REPEAT + key) for number, key in keys])
+
+    def known_repeat_keys(self, keys: Iterable[str]) -> set[str]:
+        """Those of some keys that a stored document, of any stream, has."""
+        return {alias.removeprefix(_REPEAT) for alias in self._known_aliases([_REPEAT + key for key in keys])}
+
+    def _add_aliases(self, rows: Sequence[tuple[int, str]]) -> None:
         if rows:
             with self._connection(writes=True) as connection:
                 engines.execute(connection, _ADD_ALIASES[connection.dialect.name], json.dumps(rows))
+
+    def _known_aliases(self, aliases: Sequence[str]) -> list[str]:
+        if not aliases:
+            return []
+        with self._connection() as connection:
+            found = engines.execute(connection, _KNOWN_ALIASES[connection.dialect.name], json.dumps(aliases))
+            return [alias for (alias,) in found.fetchall()]
 
     def without_aliases(self, stream: str, newest: int) -> Iterator[list[Found]]:
         """Those of a stream's newest documents that `add_aliases` was not called for, some at a time."""
         recent = sa.select(_document.number).where(_document.stream == stream).order_by(_document.number.desc())
         number = recent.limit(newest).subquery().c.number
+        is_recorded = sa.exists().where(_alias.document == number, ~_alias.alias.startswith(_REPEAT))
         with self._connection() as connection:
-            numbers = connection.scalars(sa.select(number).where(~sa.exists().where(_alias.document == number))).all()
+            numbers = connection.scalars(sa.select(number).where(~is_recorded)).all()
         for start in range(0, len(numbers), _NAMESAKES):
-            yield list(self._read(_IN_STREAM.where(_document.number.in_(numbers[start : start + _NAMESAKES])), stream))
+            yield list(self._read(_BY_NUMBERS, stream, numbers=numbers[start : start + _NAMESAKES]))
 
     def referenced(self, ids: Iterable[StatedId]) -> set[StatedId]:
         """Those of some ids that a stored document, of any stream, refers to."""
         wanted = {f">{_digest(*each)}": each for each in ids}
-        if not wanted:
-            return set()
-        with self._connection() as connection:
-            found = engines.execute(connection, _KNOWN_ALIASES[connection.dialect.name], json.dumps(list(wanted)))
-            return {wanted[alias] for (alias,) in found.fetchall()}
+        return {wanted[alias] for alias in self._known_aliases(list(wanted))}
 
-    def referring_to(self, stream: str | None, stated: StatedId) -> list[Found]:
-        """The documents that refer to an id."""
-        return list(self._read(_BY_ALIAS, stream, alias=f">{_digest(*stated)}", before=_NO_BOUND))
+    def referring_to(self, stream: str | None, stated: Iterable[StatedId]) -> list[Found]:
+        """The documents that refer to one of some ids."""
+        read: dict[int, Found] = {}
+        for each in stated:
+            self._by_alias(stream, f">{_digest(*each)}", _NO_BOUND, read)
+        return list(read.values())
+
+    def _by_alias(self, stream: str | None, alias: str, before: int, read: dict[int, Found]) -> list[Found]:
+        with self._connection() as connection:
+            numbers = connection.scalars(_BY_ALIAS, {"stream": stream or "", "alias": alias, "before": before}).all()
+        if unread := [number for number in numbers if number not in read]:
+            found = {each.number: each for each in self._read(_BY_NUMBERS, stream, numbers=unread)}
+            read |= {number: found[number] for number in unread if number in found}
+        return [read[number] for number in numbers if number in read]
 
     def notify(self, rows: Sequence[notifications.Row]) -> None:
         """Log further notifications of stored documents."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import logging
 import os
+import re
 import time
 from collections.abc import AsyncGenerator, Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,7 +18,7 @@ from pydantic import AfterValidator, Field
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
 from sardonyx.inputs.documents import FileReader, Item, check_record
-from sardonyx.model import DeadLetter
+from sardonyx.model import DeadLetter, Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
@@ -34,6 +36,9 @@ _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
 _DOCUMENT_BYTES = 4096
 """What a document counts beside its payload."""
+_CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
+"""The id of a record that states none, and whose number in its dump belongs to other content."""
+_logger = logging.getLogger("sardonyx")
 
 
 class FolderSettings(SourceSettings, frozen=True):
@@ -108,6 +113,7 @@ class FolderSource(Source):
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
         self._reader = FileReader.of(settings.record, broker.dtd, broker.limits)
+        self._before_commit = _warn_of_moved_records if settings.record else None
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(broker)
@@ -125,7 +131,7 @@ class FolderSource(Source):
             await asyncio.to_thread(self._memory.retain, found)
         batches = self._batches(new)
         while new and (batch := await asyncio.to_thread(next, batches, None)):
-            yield Batch(batch.messages, policy=FILES)
+            yield Batch(batch.messages, policy=FILES, before_commit=self._before_commit)
             last = await asyncio.to_thread(self._intake.last_number)
             yield Batch(marks={name: f"{mark} {last}" for name, mark in batch.marks.items()})
         if fault := error or self._fault:
@@ -217,6 +223,16 @@ class FolderSource(Source):
         except DocumentError:
             return False
         return True
+
+
+def _warn_of_moved_records(new: Sequence[Document]) -> None:
+    if changed := [found for each in new if (found := _CHANGED_RECORD.fullmatch(each.document_id))]:
+        _logger.warning(
+            "records of the dump %r that differ from the earlier ones with their numbers, and are published: %d. If "
+            "records were inserted or removed, these are repeats; give the stream a profile that finds their ids",
+            changed[0][1],
+            len(changed),
+        )
 
 
 def _message(name: str, payload: bytes | DocumentError, since: int) -> Message:

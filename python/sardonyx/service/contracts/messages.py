@@ -33,6 +33,8 @@ class Message(NamedTuple):
     """Why the source could not read it. The message then becomes this dead letter."""
     place: str = ""
     """Where an operator finds it, such as a partition and offset. The text of a dead letter begins with this."""
+    idempotency_key: str | None = None
+    """For a sender that may repeat a message under another `name`: what the repeats have in common. It is no id."""
 
 
 class Policy(NamedTuple):
@@ -52,7 +54,8 @@ class Policy(NamedTuple):
     finds_retries: bool = False
     """Whether a payload that is stored whole under its name is a duplicate, even if it would now get another id."""
     skips_stored_contents: bool = False
-    """Whether contents are left out that are stored inside an envelope of the same name."""
+    """Whether contents are left out that are stored inside an envelope of the same name. Otherwise they are left out
+    only if their message is delivered again."""
 
 
 MESSAGES = Policy()

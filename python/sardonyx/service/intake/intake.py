@@ -16,6 +16,7 @@ from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
 from sardonyx.service.contracts.messages import FILES, MESSAGES, Message, Policy
 from sardonyx.service.intake.deduplication import new_documents, not_published_whole
 from sardonyx.service.intake.envelopes import EnvelopeMatcher
+from sardonyx.service.intake.repeats import Repeats
 from sardonyx.service.publishing.identity import Incoming, causal_order, content_id, fingerprint, shortened, was_wrapped
 from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.stage import Publishing
@@ -40,6 +41,7 @@ class Intake:
         self._store, self._settings, self._publishing = store, settings, publishing
         self._queries, self._limits = Queries(store), settings.broker.limits
         self._envelopes = EnvelopeMatcher(self._queries, publishing)
+        self.repeats = Repeats(store, publishing.population.streams)
         self.profile: Callable[[str | None], Profile | None] = publishing.population.profile
         """Gives the format of a stream, if it has one."""
 
@@ -62,7 +64,8 @@ class Intake:
         payload = parsed(payload, limits)
         contents = contents_of(profile, payload, handling, limits)
         matches = self._envelopes.matches(stream, payload, contents) if contents[0].was_wrapped else {}
-        former_id = name if policy.finds_retries and handling == "read" else None
+        may_be_stored = policy.finds_retries or (policy == MESSAGES and not given)
+        former_id = name if may_be_stored and handling == "read" else None
         documents: list[Document] = []
         for position, each in enumerate(contents):
             own, is_stated = _id(each, position, name, bool(given), policy)
@@ -127,7 +130,7 @@ class Intake:
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):
             some = documents[start : start + _AT_A_TIME]
-            if new := await asyncio.to_thread(new_documents, some, policy, self.profile, Lookup(self._store)):
+            if new := await asyncio.to_thread(self._new, some, policy):
                 if before is not None:
                     await asyncio.to_thread(before, new)
                 await self._publishing.accept(new)
@@ -135,6 +138,11 @@ class Intake:
         if refused:
             await asyncio.to_thread(sources.quarantine_all, self._store, refused)
         return duplicates
+
+    def _new(self, brought: Sequence[tuple[Document, int]], policy: Policy) -> list[Document]:
+        new = new_documents(self.repeats.without_known_keys(brought), policy, self.profile, Lookup(self._store))
+        self.repeats.check_whole(new)
+        return new
 
     def _read_all(
         self, messages: Sequence[Message | Document], stream: str | None, policy: Policy
@@ -152,6 +160,11 @@ class Intake:
                 if policy.skips_stored_contents and message.payload:
                     own_stream = message.stream or stream
                     documents = self.not_published_whole(own_stream, _name(message), message.payload, documents)
+                elif any(map(was_wrapped, documents)):
+                    envelope = whole(message, message.stream or stream, policy)
+                    documents = self.repeats.unless_redelivered(message, envelope, documents)
+                if message.idempotency_key and not message.document_id:
+                    documents = [self.repeats.with_key(each, message.idempotency_key) for each in documents]
                 # An envelope changes while most of its contents stay, and these are not news.
                 found += [(each, 0 if was_wrapped(each) else message.since) for each in documents]
         return [found[at] for at in causal_order([each for each, _ in found])], refused

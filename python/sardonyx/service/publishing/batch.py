@@ -50,11 +50,15 @@ class Batch:
         return [each for _, each in sorted(zip(order, published, strict=True))]
 
     def _finish(self, run: Sequence[Document], results: list[Published], references: References) -> list[Published]:
-        """Flag unrecognised documents, and let references find the new ones."""
+        """Flag unrecognised documents, and let references and repeats find the new ones."""
         followed = set(filter(references.are_followed, {each.stream for each in run}))
-        new = []
+        new, repeat_keys = [], []
         for position, (document, result) in enumerate(zip(run, results, strict=True)):
-            if not isinstance(document, Incoming) or document.facts is None or result.number is None:
+            if not isinstance(document, Incoming) or result.number is None:
+                continue
+            if document.repeat_key is not None:
+                repeat_keys.append((result.number, document.repeat_key))
+            if document.facts is None:
                 continue
             if not document.facts.is_recognised and (profile := self._profile_of(document.stream)):
                 warning = profile.mismatch(document.payload or b"")
@@ -66,6 +70,7 @@ class Batch:
                 if document.facts.references or not document.facts.is_recognised:
                     references.warn_if_cut(document)
         references.record(new)
+        references.lookup.add_repeat_keys(repeat_keys)
         return results
 
 

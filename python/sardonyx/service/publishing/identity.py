@@ -48,6 +48,8 @@ class Incoming(Document):
     """Whether it was taken out of an envelope."""
     former_id: str | None = None
     """The id that it has if it was stored before its profile could read the stated one."""
+    repeat_key: str | None = None
+    """What it has in common with its repeats, if these get other ids: a hash of `idempotency_key` and content."""
 
 
 def was_wrapped(document: Document) -> bool:
@@ -80,7 +82,8 @@ def incoming(
             return document
         # `replace` takes three times as long.
         read = (document.facts, document.has_stated_id, document.envelope_matches, document.was_wrapped)
-        return Incoming(name, document.payload, stream, document.timestamp, *read, document.former_id, arrival=arrival)
+        others = (document.former_id, document.repeat_key)
+        return Incoming(name, document.payload, stream, document.timestamp, *read, *others, arrival=arrival)
     if profile is None:
         return document
     payload = document.payload and parsed(document.payload, limits)

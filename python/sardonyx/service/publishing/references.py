@@ -7,6 +7,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import cached_property, lru_cache, partial
 from itertools import count
 from typing import NamedTuple
@@ -19,7 +20,8 @@ from sardonyx.profiles.naming import Content, contents_of, handling_of
 from sardonyx.service.areas.envelopes import envelope_area
 from sardonyx.service.areas.geocodes import Geocodes
 from sardonyx.service.areas.selection import DocumentArea, Part, document_area, union
-from sardonyx.service.publishing.identity import Incoming, ProfileOf
+from sardonyx.service.publishing.envelope_facts import EnvelopeFacts
+from sardonyx.service.publishing.identity import Incoming, ProfileOf, content_id
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.lookup import Found, Lookup, StatedId
@@ -35,6 +37,9 @@ _REFERENCES = 1000
 _ANCESTORS = 100
 """Earlier messages that are searched for transformations that have skipped an update."""
 
+_Positions = dict[tuple[str | None, str | None, str | None], list[tuple[int, datetime | None]]]
+"""By sender, id and status, the position and the time of each such message in a document."""
+
 
 class Streams(NamedTuple):
     """The configuration of all streams, loaded."""
@@ -46,6 +51,7 @@ class Streams(NamedTuple):
     """The streams in which references count."""
     warnings: Counter[tuple[str | None, str]]
     """By stream and topic, how often `warn` was called."""
+    envelope_facts: EnvelopeFacts
 
     @classmethod
     def load(cls, settings: ServiceSettings, profile: ProfileOf) -> Streams:
@@ -61,6 +67,7 @@ class Streams(NamedTuple):
                 if each.follow_references and (own := profile(name)) and own.document.references
             ),
             Counter(),
+            EnvelopeFacts(),
         )
 
     def warn(self, document: Document, topic: str, remark: str, advice: str = "") -> None:
@@ -115,19 +122,21 @@ class References:
 
     def late(self, document: Document, number: int) -> list[Found]:
         """The documents that it updates or cancels, and that arrived after it."""
-        return [
-            each
+        read: dict[int, Found] = {}
+        named = {
+            each.number: each
             for sender, name in self.stated_ids(document)[1]
-            for each in self.lookup.by_stated_id(document.stream, sender, name, UNSTORED)
-            if each.number > number and self._names_exactly(document, each.document)
+            for each in self.lookup.by_stated_id(document.stream, sender, name, UNSTORED, read)
+        }
+        return [
+            each for each in named.values() if each.number > number and self._names_exactly(document, each.document)
         ]
 
     def successors(self, found: Found) -> list[Found]:
         """The stored documents that update or cancel one, whenever they arrived."""
         return [
             each
-            for stated in self.stated_ids(found.document)[0]
-            for each in self.lookup.referring_to(found.document.stream, stated)
+            for each in self.lookup.referring_to(found.document.stream, self.stated_ids(found.document)[0])
             if (each.number != found.number and self._names_exactly(each.document, found.document))
             or (each.number > found.number and found.number in dict(self.of(each.document, each.number)))
         ]
@@ -190,7 +199,8 @@ class References:
             found = pending.pop()
             if not found:
                 return _everywhere("it refers to a document of unknown area", own.parts)
-            for (at, earlier), message in found:
+            for (at, earlier), position in found:
+                message = self._contents(earlier)[position]
                 if (at, message.payload) in seen:
                     continue
                 if next(searched) > _REFERENCES:
@@ -210,7 +220,16 @@ class References:
 
     def _messages(self, document: Document) -> list[Facts]:
         """The facts of a document, or of each one in an envelope; none unless references count."""
-        return [each.facts for each in self._contents(document)] if self.are_followed(document.stream) else []
+        if not self.are_followed(document.stream) or self.streams.profile(document.stream) is None:
+            return []
+        if isinstance(document, Incoming) and document.facts is not None and document.facts.is_recognised:
+            return [document.facts]
+        key = (document.stream, content_id(document.payload or b""))
+        if (messages := self.streams.envelope_facts.get(key)) is None:
+            messages = [each.facts for each in self._contents(document)]
+            if len(messages) > 1:
+                self.streams.envelope_facts.add(key, messages)
+        return messages
 
     def _contents(self, document: Document) -> list[Content]:
         """A document, or each one in an envelope."""
@@ -230,8 +249,8 @@ class References:
 
     def _resolve(
         self, document: Document, number: int | None, only: Content | None = None
-    ) -> Iterator[list[tuple[Found, Content]]]:
-        """For each reference the messages that it may mean, each with the stored document that it is or is in.
+    ) -> Iterator[list[tuple[Found, int]]]:
+        """For each reference the messages that it may mean, each as a stored document and a position in its contents.
 
         With `only`, these are the references of that message, which may also mean others in the same envelope.
         """
@@ -243,15 +262,23 @@ class References:
             stored = self.lookup.by_ids(document.stream, [document.document_id])
             number = next((each.number for each in stored.values()), UNSTORED)
         beside = [Found(number, document)] if only is not None and only.was_wrapped else []
+        read: dict[int, Found] = {}
+        positions: dict[int, _Positions] = {}
         for sender, name, sent, status in dict.fromkeys(named[-_REFERENCES:]):
-            candidates = [
-                (each, message)
-                for each in (*beside, *self.lookup.by_stated_id(document.stream, sender, name, number))
-                for message in self._contents(each.document)
-                if (message.facts.sender, message.facts.document_id, message.facts.status) == (sender, name, status)
-            ]
+            candidates = []
+            for each in (*beside, *self.lookup.by_stated_id(document.stream, sender, name, number, read)):
+                if each.number not in positions:
+                    positions[each.number] = _positions(self._messages(each.document))
+                candidates += [(each, *own) for own in positions[each.number].get((sender, name, status), ())]
             # The time only chooses among namesakes: a wrong one must not lose a cancellation.
-            yield [(each, message) for each, message in candidates if message.facts.timestamp == sent] or candidates
+            yield [each[:2] for each in [each for each in candidates if each[2] == sent] or candidates]
+
+
+def _positions(messages: Sequence[Facts]) -> _Positions:
+    found: _Positions = {}
+    for position, each in enumerate(messages):
+        found.setdefault((each.sender, each.document_id, each.status), []).append((position, each.timestamp))
+    return found
 
 
 def _inherits(profile: Profile, message: Content) -> bool:

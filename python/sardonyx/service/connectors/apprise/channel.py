@@ -35,6 +35,7 @@ _ADDRESS = re.compile(
     r"\w[\w+'-]*(\.[\w+'-]+)*@([a-z0-9][a-z0-9-]*\.)+[a-z][a-z0-9-]*[a-z0-9]", re.ASCII | re.IGNORECASE
 )
 _NAME = re.compile(r"[+#@-]?\w[\w.-]{0,99}", re.ASCII)
+_UNREAD = re.compile(r"(do[-_.]?not|no)[-_.]?reply", re.IGNORECASE)
 _SAMPLES = ("recipient", "+12025550123", "recipient@example.org")
 _URGENT = 2
 """Threads for tests and confirmations, which a user waits for, and which must not queue behind notifications."""
@@ -110,6 +111,14 @@ class Channel:
             raise SettingsError(f"channels.{name}.url: {error}") from None
         self._interval: float = plugin.request_rate_per_sec  # despite its name, in seconds
         self._warn_of_ignored_settings(plugin)
+        if self.is_smtp:
+            self._warn_of_unread_bounces(plugin.from_addr[1])
+
+    def _warn_of_unread_bounces(self, sender: str) -> None:
+        """Bounces go to the envelope's sender, which Apprise takes from `from=`, or makes up from user and host."""
+        if sender.lower() not in unquote(self._url).lower().partition("?")[2] or _UNREAD.match(sender):
+            advice = "Sardonyx does not read them, so set from= to an address that somebody reads"
+            _log.warning("channels.%s.url: bounces of undeliverable mail go to %s; %s", self.name, sender, advice)
 
     def _warn_of_ignored_settings(self, plugin: Any) -> None:
         if (size := self._rendering(plugin).size) < (self.settings.message_bytes or 0):

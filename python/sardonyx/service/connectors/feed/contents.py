@@ -16,7 +16,7 @@ from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.fetching import FetchError, Response
 from sardonyx.service.contracts.messages import FILES, Message
-from sardonyx.service.publishing.identity import fingerprint, shortened
+from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
 from sardonyx.service.sources.context import Context
 from sardonyx.settings import Limits
 
@@ -32,6 +32,8 @@ class Contents:
 
     entries: dict[str, tuple[Entry, Profile]] = field(default_factory=dict)
     documents: dict[str, Document] = field(default_factory=dict)
+    envelopes: dict[str, tuple[bytes | str, dict[str, Document]]] = field(default_factory=dict)
+    """By name, each member of an archive that was unwrapped, with its part of `documents`."""
     is_document: bool = False
     """Whether the response is itself the one document."""
     repairs: set[str] = field(default_factory=set)
@@ -89,8 +91,10 @@ class ContentsReader:
             decoded = apply_charset(payload, content_type)
             documents = self._intake.read(Message(decoded, name + suffix), self._stream, FILES)
             contents.is_document = not suffix and [each.payload for each in documents] == [decoded]
-            for each in documents:
-                contents.documents[fingerprint(payload if contents.is_document else each.payload or b"")] = each
+            own = {fingerprint(payload if contents.is_document else each.payload or b""): each for each in documents}
+            contents.documents |= own
+            if suffix and any(map(was_wrapped, documents)):
+                contents.envelopes[name + suffix] = decoded, own
 
         if container_format(response.payload[:512]) is None:
             add(response.payload, "", response.headers.get("Content-Type"))

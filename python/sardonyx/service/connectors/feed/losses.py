@@ -18,7 +18,7 @@ _logger = logging.getLogger("sardonyx")
 _INTERVAL = timedelta(hours=1)
 _CHARACTERS = 400
 _FEW_ENTRIES = 5
-"""A shorter feed often replaces all its entries without any others in between."""
+"""A shorter feed often replaces all its entries without any others in between, so it gets fewer warnings."""
 
 
 class Losses:
@@ -28,21 +28,31 @@ class Losses:
         self._name = f"{source_id} (stream {stream})"
         self._clock = clock
         self._logged_at: datetime | None = None
+        self._was_replaced = False
+        """Whether the last poll found all entries changed."""
         self._failing: dict[str, str] = {}
         """The last error of each link whose document is not published yet."""
 
     def check_overlap(self, before: Collection[str], now: Collection[str]) -> None:
-        """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen."""
-        if len(now) >= len(before) >= _FEW_ENTRIES and not any(key in before for key in now):
-            moment = self._clock.now()
-            if self._logged_at is None or abs(moment - self._logged_at) >= _INTERVAL:
-                self._logged_at = moment
-                _logger.warning(
-                    "%s may have had entries that were missed: all %d entries changed between two polls; "
-                    "lower its every_seconds. This is logged at most hourly",
-                    self._name,
-                    len(now),
-                )
+        """Warn if a feed of fixed length has none of the last poll's entries: others may have passed through unseen.
+
+        A short feed gets the warning the first time, and later if that happens at two polls in a row.
+        """
+        is_replaced = len(now) >= len(before) > 0 and not any(key in before for key in now)
+        is_likely = self._was_replaced or len(before) >= _FEW_ENTRIES
+        self._was_replaced, moment = is_replaced, self._clock.now()
+        if is_replaced and (self._logged_at is None or (is_likely and abs(moment - self._logged_at) >= _INTERVAL)):
+            self._logged_at = moment
+            _logger.warning(
+                "%s may have had entries that were missed: %s changed between two polls; "
+                "lower its every_seconds. This is logged at most hourly",
+                self._name,
+                f"all {len(now)} entries" if len(now) > 1 else "its only entry",
+            )
+
+    def note_unchanged(self) -> None:
+        """The server says that the feed is as at the last poll."""
+        self._was_replaced = False
 
     def abandoned(self, links: Collection[str]) -> list[Message]:
         """Dead letters for the failing links that are not among those of the present poll."""

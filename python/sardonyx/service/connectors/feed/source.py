@@ -138,6 +138,7 @@ class FeedSource(Source):
             url = split_credentials(self._url)[0]
             response = await self._fetcher.get(url, {name: value for name, value in conditions.items() if value})
             if response is None:
+                self._losses.note_unchanged()
                 return
             contents, known = await self._work(self._parse, response)
         except FetchError as failure:
@@ -173,7 +174,11 @@ class FeedSource(Source):
         if contents.entries and self._contents.linked_format is None and not self._has_checked_version:
             warn_of_old_prefixes(self._context, *next(iter(contents.entries.values())))
             self._has_checked_version = True
-        return contents, published_before(self._context, self._url, self._contents, response, contents)
+        published = published_before(self._context, self._url, self._contents, response, contents)
+        for name, (envelope, documents) in contents.envelopes.items():
+            new = [each for key, each in documents.items() if key not in published and key not in self._memory.items]
+            self._intake.repeats.check_unwrapped(self._stream, name, envelope, new)
+        return contents, published
 
     async def _whole(self, contents: Contents) -> AsyncGenerator[Batch, None]:
         """A URL that leads to a document itself, which changes now and then."""

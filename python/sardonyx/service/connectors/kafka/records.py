@@ -30,4 +30,5 @@ def message_of(record: Received, topic: str, stream: str | None, dated_streams: 
     elif bad_times:
         fault = DeadLetter("timestamp", json.loads(bad_times[0].value)["error"]["message"])
     own_id = None if given.document_id == name else given.document_id
-    return Message(given.payload, name, own_id, moment, given.stream, fault=fault, place=place)
+    key = (dict(record.headers or ()).get("idempotency-key") or b"").decode("utf-8", "backslashreplace") or None
+    return Message(given.payload, name, own_id, moment, given.stream, fault=fault, place=place, idempotency_key=key)
