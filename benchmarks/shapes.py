@@ -1,17 +1,24 @@
-"""What a document costs when 100,000 subscriptions of one shape do not match it: many shapes, each on its own.
+"""What a document costs with many subscriptions of one shape, of which few or none match: each shape on its own.
 
-The shapes are what people ask for in forums, in the guides of formats such as CAP, UBL, ISO 20022 and NITF, and in the
-use cases of XQuery. A shape is a query with a number in it, so that no two subscriptions are equal.
+The shapes of this file are what people ask for in forums, in the guides of formats such as CAP, UBL, ISO 20022 and
+NITF, and in the use cases of XQuery. Each is a query with a number in it, so that no two subscriptions are equal. Those
+of `everyday_shapes.py` and `costly_shapes.py` draw several constants each, and are measured at two sizes.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import count as numbers
+from random import Random
 
+from benchmarks.costly_shapes import COSTLY_SHAPES
 from benchmarks.data import table
+from benchmarks.everyday_shapes import EVERYDAY_SHAPES, EverydayShape
 from benchmarks.measure import Figure
-from benchmarks.population import bare_parse_ms
+from benchmarks.population import bare_parse
 from sardonyx import Broker
 
 __all__ = ["DOCUMENT", "SHAPES", "run"]
@@ -142,14 +149,18 @@ _BAR = 10.0
 """How many times the bare parse 100,000 subscriptions may cost, for nine shapes in ten."""
 
 
-def cpu_us(broker: Broker, seconds: float = 0.25) -> float:
-    """CPU time of one match, in microseconds: the least of several rounds."""
-    broker.match(DOCUMENT)
+_DRAWN_BAR, _RANGE_BAR, _GROWTH_BAR = 100.0, 20.0, 4.0
+"""The bars for 10,000 subscriptions with drawn constants: any, those that a range can express, ten times as many."""
+
+
+def cpu_us(work: Callable[[], object], seconds: float = 0.25) -> float:
+    """CPU time of some work, in microseconds: the least of several rounds."""
+    work()
     rounds, least, began = 1, float("inf"), time.perf_counter()
     while time.perf_counter() - began < seconds:
         start = time.process_time()
         for _ in range(rounds):
-            broker.match(DOCUMENT)
+            work()
         spent = time.process_time() - start
         least = min(least, spent / rounds)
         if spent < 0.01:
@@ -157,10 +168,49 @@ def cpu_us(broker: Broker, seconds: float = 0.25) -> float:
     return least * 1e6
 
 
+def _parse_us(documents: list[bytes]) -> float:
+    return cpu_us(bare_parse(documents)) / len(documents)
+
+
+def drawn_us(shape: EverydayShape, count: int, documents: list[bytes]) -> tuple[float, float]:
+    """CPU time in microseconds, and matches, for each document with so many subscriptions of a shape."""
+    broker, random = Broker(), Random(shape.name)
+    queries = [shape.query(random) for _ in range(count)]
+    report = broker.register_many(table(queries).append_column("language", [[shape.language] * count]))
+    assert not report.refused, (shape.name, report.refused[:1])
+    # Documents are a day apart, so that the state of joins stays as small as their windows.
+    times = (datetime(2026, 5, 4, tzinfo=UTC) + timedelta(days=number) for number in numbers())
+
+    def work() -> int:
+        if shape.language == "xscl":
+            return sum(len(broker.publish(document, timestamp=next(times))) for document in documents)
+        matched = broker.match_batch(documents, threads=1)
+        assert not matched.errors.num_rows, shape.name
+        return int(matched.matches.num_rows)
+
+    return cpu_us(work) / len(documents), work() / len(documents)
+
+
+def drawn_figures(shape: EverydayShape, full: bool) -> Iterator[Figure]:
+    """A shape with 10,000 subscriptions, and if `full` how its cost grows up to 100,000."""
+    random = Random(0)
+    documents = [shape.document(random).encode() for _ in range(50)]
+    taken, matches = drawn_us(shape, 10_000, documents)
+    bar = _RANGE_BAR if shape.is_range else _DRAWN_BAR
+    details = {"us": taken, "matches": matches}
+    yield Figure("shapes", shape.name, taken / _parse_us(documents), "times the bare parse", bar, details=details)
+    if full:
+        more, matches = drawn_us(shape, 100_000, documents)
+        name, details = f"{shape.name}: ten times the subscriptions", {"us": more, "matches": matches}
+        yield Figure("shapes", name, more / taken, "times the cost", _GROWTH_BAR, details=details)
+
+
 def run(full: bool) -> Iterator[Figure]:
-    """Each shape alone, then how many of them keep to the bar."""
+    """Each shape alone, and how many of those with one number keep to the bar."""
+    for drawn in COSTLY_SHAPES + EVERYDAY_SHAPES:
+        yield from drawn_figures(drawn, full)
     count = 100_000 if full else 20_000
-    bare = bare_parse_ms([DOCUMENT] * 100) * 1000
+    bare = _parse_us([DOCUMENT] * 100)
     within = 0
     for shape, query in SHAPES.items():
         broker = Broker()
@@ -168,7 +218,7 @@ def run(full: bool) -> Iterator[Figure]:
         queries = [query.format(n=number) for number in range(count)]
         report = broker.register_many(table(queries).append_column("language", [[language] * count]))
         assert not report.refused, (shape, report.refused[:1])
-        taken = cpu_us(broker)
+        taken = cpu_us(partial(broker.match, DOCUMENT))
         assert not broker.match(DOCUMENT), shape
         within += taken <= _BAR * bare
         yield Figure("shapes", shape, taken / bare, "times the bare parse", details={"ns_each": taken * 1000 / count})

@@ -717,7 +717,7 @@ impl Index {
         dict.set_item("mapped_bytes", memory.mapped)?;
         dict.set_item("heap_bytes", memory.heap)?;
         dict.set_item("tombstone_bytes", memory.tombstones)?;
-        dict.set_item("cache_bytes", caches.cache_bytes)?;
+        dict.set_item("cache_bytes", caches.cache_bytes + memory.tables)?;
         dict.set_item("path_states", caches.path_states)?;
         dict.set_item("path_cache_clears", caches.path_cache_clears)?;
         dict.set_item("candidate_rows", caches.rows.candidates)?;

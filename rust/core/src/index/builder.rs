@@ -29,10 +29,20 @@ pub(super) struct BuildSignature {
     pub(super) slots: u32,
     /// See [`SegmentBuilder::class`].
     class: u64,
-    /// The constants that belong to computed values.
-    own: Box<[Value]>,
+    /// The constants that belong to computed values, and their slots as bits.
+    pub(super) own: Box<[Value]>,
+    pub(super) own_slots: u64,
+    /// Those of these slots in which its rows differ, once its family is united (`families.rs`).
+    pub(super) differing_own_slots: u64,
     /// See [`Signature::plain`](super::segment::Signature::plain).
     pub(super) plain: bool,
+}
+
+impl BuildSignature {
+    /// Everything that tells signatures apart, except for the constants of computed values.
+    pub(super) fn family(&self) -> (ExprId, ExprId, u32, u64) {
+        (self.root, self.source, self.slots, self.class)
+    }
 }
 
 /// An expression without its constants.
@@ -187,7 +197,7 @@ impl SegmentBuilder {
         let view = from.view();
         for number in 0..view.signature_count() {
             let signature = view.signature(number);
-            let mut own = None;
+            let (mut form, mut own) = (None, None);
             for row in signature.rows.clone() {
                 let mut subscriptions =
                     view.subscriptions_of(row).filter(|subscription| keep(*subscription)).peekable();
@@ -208,8 +218,7 @@ impl SegmentBuilder {
                         None => value,
                     });
                 }
-                // All rows of a signature have one again.
-                let own = *own.get_or_insert_with(|| {
+                let form = *form.get_or_insert_with(|| {
                     let mut store = |query: Query<'_>| {
                         let root = query.extract(&mut cells);
                         for cell in &mut cells {
@@ -222,8 +231,11 @@ impl SegmentBuilder {
                     if source.root != normal.root {
                         form.source = store(source).source;
                     }
-                    self.signature(form, &values)
+                    form
                 });
+                // All rows of a signature have one again, unless it is a united family.
+                let known = own.filter(|_| form.own_slots == 0);
+                let own = *own.insert(known.unwrap_or_else(|| self.signature(form, &values)));
                 let row = self.row(own, &values);
                 for subscription in subscriptions {
                     let stream = streams[from.stream_of(subscription) as usize];
@@ -274,7 +286,7 @@ impl SegmentBuilder {
         Form { root, source, plain, sensitive, own_slots }
     }
 
-    /// What of the constants tells signatures of one expression apart, as a number.
+    /// The [`constant_class`] of all constants as a number, if they tell signatures of one expression apart.
     fn class(&self, form: &Form, values: &[Value]) -> u64 {
         let mut class = 0;
         if form.sensitive {
@@ -282,30 +294,34 @@ impl SegmentBuilder {
                 class ^= class_bit(self.constant_of(*value), slot);
             }
         }
-        form.own(values).fold(class, |class, value| self.hasher.hash_one((class, value)))
+        class
     }
 
     /// The signature of an expression with such constants.
     fn signature(&mut self, form: Form, values: &[Value]) -> u32 {
-        let Form { root, source, plain, .. } = form;
+        let Form { root, source, plain, own_slots, .. } = form;
         let (slots, class) = (values.len() as u32, self.class(&form, values));
         let (signatures, hasher) = (&self.signatures, &self.hasher);
+        let family = (root, source, slots, class);
         let is_same = |number: &u32| {
             let known = &signatures[*number as usize];
-            (known.root, known.source, known.slots, known.class) == (root, source, slots, class)
-                && known.own.iter().copied().eq(form.own(values))
+            known.family() == family && known.own.iter().copied().eq(form.own(values))
         };
+        let with_own = |hash: u64, value: Value| hasher.hash_one((hash, value));
         let hash = |number: &u32| {
             let known = &signatures[*number as usize];
-            hasher.hash_one((known.root, known.source, known.slots, known.class))
+            known.own.iter().copied().fold(hasher.hash_one(known.family()), with_own)
         };
-        match self.by_root.entry(hasher.hash_one((root, source, slots, class)), is_same, hash) {
+        match self.by_root.entry(form.own(values).fold(hasher.hash_one(family), with_own), is_same, hash) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(place) => {
                 let number = self.signatures.len() as u32;
                 place.insert(number);
                 let own = form.own(values).collect();
-                self.signatures.push(BuildSignature { root, source, slots, class, own, plain });
+                let differing_own_slots = 0;
+                let signature =
+                    BuildSignature { root, source, slots, class, own, own_slots, differing_own_slots, plain };
+                self.signatures.push(signature);
                 number
             }
         }

@@ -15,7 +15,7 @@ use crate::predicates::joins::Check;
 use crate::xpath::ast::{CompareOp, ConstantRef, Query};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::hash::BuildHasher;
 
@@ -26,6 +26,8 @@ const DISTINCT_SAMPLE: usize = 4096;
 const MIN_SAMPLE: usize = 8;
 /// Where more rows share the constant of their access predicate, on average, columns compare them faster than checks.
 const MAX_CHECKED_RUN: usize = 4;
+/// Half of so many rows cost more as candidates than a formula over all of them does.
+const MANY_ROWS: usize = 1024;
 /// Signatures that a thread takes at a time.
 const PART: usize = 2048;
 
@@ -105,7 +107,8 @@ impl SegmentBuilder {
         asked.dedup();
         let is_useful = |atom: &Atom| {
             let is_shared = |value| demand.get(&value).is_some_and(|rows| *rows >= MIN_SAMPLE);
-            rows.len() >= MIN_SAMPLE || hash(atom).is_none_or(is_shared)
+            !reads_slots(&query, atom, signature.differing_own_slots)
+                && (rows.len() >= MIN_SAMPLE || hash(atom).is_none_or(is_shared))
         };
         let mut offered = accesses(&pattern);
         let useful = offered.iter().enumerate().filter(|(_, access)| access.atoms.iter().all(|atom| is_useful(atom)));
@@ -133,8 +136,9 @@ impl SegmentBuilder {
         };
         match (&atoms[..], &pattern.conjunctions[..]) {
             _ if exact => {}
-            ([access], [conjunction]) if rows.len() >= MIN_ZONED_ROWS && is_box(conjunction, access) => {
-                choice.atoms = smallvec![Atom { path: access.path.clone(), value: None, test: AtomTest::Exists }];
+            _ if is_left_to_zones(&pattern, &atoms, rows.len()) => {
+                let path = Some(&atoms[0].path).filter(|path| atoms.len() == 1 && !path.edges.is_empty());
+                choice.atoms.extend(path.map(|path| Atom { path: path.clone(), value: None, test: AtomTest::Exists }));
                 choice.guards = guards(pattern.shared(), &atoms, is_guard);
                 return choice;
             }
@@ -203,8 +207,25 @@ fn has_own_constants(query: &Query<'_>, atom: &Atom) -> bool {
     matches!(atom.value, Some(Computed::Of(expr)) if query.facts(expr).has_constants())
 }
 
-/// Whether the best access is one of several order comparisons at one branch, as for a period or an area. One of them
-/// leaves half of the rows, each in a run of its own; as one run they are found by the zones of their columns.
+/// Whether an atom tests a computed value that reads one of some slots, given as bits.
+fn reads_slots(query: &Query<'_>, atom: &Atom, slots: u64) -> bool {
+    let is_read = |slot: u32| slots.checked_shr(slot).is_some_and(|bits| bits & 1 == 1);
+    let cells = atom.value.as_ref().filter(|_| slots != 0).map(|value| value.cells(query));
+    cells.is_some_and(|cells| cells.iter().filter_map(|cell| cell.slot()).any(is_read))
+}
+
+/// Whether rows are better found by the zones of their columns, as one run, than by an access that does not decide them.
+/// An order comparison leaves half of the rows, each in a run of its own.
+fn is_left_to_zones(pattern: &Pattern, access: &[&Atom], rows: usize) -> bool {
+    let is_range = |atom: &Atom| matches!(atom.test, AtomTest::Range(..));
+    match (access, &pattern.conjunctions[..]) {
+        ([atom], [conjunction]) if rows >= MIN_ZONED_ROWS && is_box(conjunction, atom) => true,
+        ([atom], _) => rows >= MANY_ROWS && is_range(atom),
+        _ => rows >= MANY_ROWS && access.iter().any(|atom| is_range(atom) || !atom.test.is_looked_up()),
+    }
+}
+
+/// Whether the best access is one of several order comparisons at one branch, as for a period or an area.
 fn is_box(conjunction: &Conjunction, access: &Atom) -> bool {
     let ranges = || conjunction.leaves.iter().filter(|leaf| matches!(leaf.atom.test, AtomTest::Range(..)));
     let own = ranges().find(|leaf| leaf.atom == *access && !access.path.edges.is_empty());

@@ -28,6 +28,12 @@ pub trait Comparand: Copy + PartialEq {
 
     /// The number constant (NaN for strings).
     fn as_number(self) -> f64;
+
+    /// Where zones place it: a number constant at itself, a string constant at its number.
+    #[inline]
+    fn as_coordinate(self) -> f64 {
+        self.as_string().map_or_else(|| self.as_number(), f64::from)
+    }
 }
 
 impl Value {

@@ -5,9 +5,9 @@
 //! the last steps of their access paths, because what one state of the path automaton accepts has its last steps in
 //! common, and then by path and constant: a document touches a few stretches of memory instead of a row here and there.
 
-use super::builder::{BuildRow, SegmentBuilder};
+use super::builder::{BuildRow, BuildSignature, SegmentBuilder};
 use super::choice::Choice;
-use super::columns::{self, Comparand, Value};
+use super::columns::{self, Comparand, Comparands, Value};
 use super::computed::ComputedValues;
 use super::image::{ImageWriter, Section};
 use super::parallel::both;
@@ -16,6 +16,7 @@ use super::rows::SignatureRows;
 use super::segment::{
     HALVES, LOOKED_UP, NO_ACCESS, NO_ZONES, PLAIN, Segment, SignatureRecord, write_symbols, write_texts,
 };
+use super::table::{Constants, Table};
 use super::zones::{self, MIN_ZONED_ROWS, ZONE_ROWS};
 use crate::library::UNICODE_VERSION;
 use crate::paths::{Edge, Ending, TrieBuilder, TrieNode};
@@ -120,6 +121,7 @@ struct Tables {
 impl SegmentBuilder {
     /// The finished segment.
     pub fn freeze(mut self) -> Segment {
+        self.unite_families();
         let by_signature = self.rows_by_signature();
         let mut trie = TrieBuilder::default();
         let mut computed = ComputedValues::default();
@@ -205,16 +207,9 @@ impl SegmentBuilder {
             placed.extend(by_signature.rows(old).iter().map(|row| self.placed(*row, plan, numbers)));
             sort(&mut placed);
             let zoned = placed.len() >= MIN_ZONED_ROWS && signature.slots > 0;
-            if zoned {
-                self.arrange_all(&mut placed, signature.slots);
-            }
-            columns.clear();
-            columns.resize(placed.len() * signature.slots as usize, Value::number(0.0));
-            // Row by row: a row's constants lie together in the builder.
-            for (at, row) in placed.iter().enumerate() {
-                for slot in 0..signature.slots {
-                    columns[slot as usize * placed.len() + at] = self.value(row.row, slot);
-                }
+            self.fill_columns(&placed, signature.slots, &mut columns);
+            if zoned && self.arrange(&mut placed, signature, &columns) {
+                self.fill_columns(&placed, signature.slots, &mut columns);
             }
             let column = tables.columns.len() as u32;
             let are_halves = columns::write(&columns, &mut tables.columns);
@@ -293,40 +288,52 @@ impl SegmentBuilder {
         Placed { hanger, guards, row }
     }
 
-    /// Brings rows that hang together in an order in which those with near constants are neighbours.
-    fn arrange_all(&self, placed: &mut [Placed], slots: u32) {
-        let slots: SmallVec<[u32; 8]> =
-            (0..slots).filter(|slot| self.value(placed[0].row, *slot).as_string().is_none()).collect();
-        if slots.is_empty() {
-            return;
+    /// The constants of some rows, column by column.
+    fn fill_columns(&self, placed: &[Placed], slots: u32, columns: &mut Vec<Value>) {
+        columns.clear();
+        columns.resize(placed.len() * slots as usize, Value::number(0.0));
+        // Row by row: a row's constants lie together in the builder.
+        for (at, row) in placed.iter().enumerate() {
+            for slot in 0..slots {
+                columns[slot as usize * placed.len() + at] = self.value(row.row, slot);
+            }
         }
+    }
+
+    /// Brings rows that hang together in an order in which those with near constants are neighbours; whether the order
+    /// may have changed.
+    fn arrange(&self, placed: &mut [Placed], signature: &BuildSignature, columns: &[Value]) -> bool {
+        if placed.chunk_by(Placed::hangs_with).all(|group| group.len() <= ZONE_ROWS) {
+            return false;
+        }
+        let constants = Constants {
+            query: Query { cells: &self.cells, root: signature.root },
+            strings: self.strings.numbered(),
+            rows: placed.len(),
+            slots: signature.slots,
+            values: Comparands::Whole(columns),
+            zones: None,
+        };
+        let dimensions = Table::new(&constants).dimensions(&constants);
+        let arrange = |placed: &mut [Placed], mut start: usize| {
+            for group in placed.chunk_by_mut(Placed::hangs_with) {
+                if group.len() > ZONE_ROWS {
+                    let mut order: Vec<u32> = (start as u32..).take(group.len()).collect();
+                    zones::arrange(&mut order, start, &dimensions);
+                    // The rows of a group differ in nothing else.
+                    let rows: Vec<u32> = order.iter().map(|at| group[*at as usize - start].row).collect();
+                    group.iter_mut().zip(rows).for_each(|(placed, row)| placed.row = row);
+                }
+                start += group.len();
+            }
+        };
         let mut middle = if placed.len() < MIN_PARALLEL_ROWS { placed.len() } else { placed.len() / 2 };
         while middle < placed.len() && placed[middle].hangs_with(&placed[middle - 1]) {
             middle += 1;
         }
         let (first, second) = placed.split_at_mut(middle);
-        both(!second.is_empty(), || self.arrange(first, 0, &slots), || self.arrange(second, middle, &slots));
-    }
-
-    /// The same for some of a signature's rows, the first of which is number `offset`.
-    fn arrange(&self, placed: &mut [Placed], offset: usize, slots: &[u32]) {
-        let mut points = Vec::new();
-        let mut start = 0;
-        while start < placed.len() {
-            let first = &placed[start];
-            let end = start + placed[start..].iter().take_while(|row| row.hangs_with(first)).count();
-            let group = &mut placed[start..end];
-            if group.len() > ZONE_ROWS {
-                points.clear();
-                points.extend(
-                    group.iter().flat_map(|row| slots.iter().map(|slot| self.value(row.row, *slot).as_number())),
-                );
-                let order = zones::arrange(&points, slots.len(), offset + start);
-                let arranged: Vec<Placed> = order.into_iter().map(|at| group[at as usize].clone()).collect();
-                group.clone_from_slice(&arranged);
-            }
-            start = end;
-        }
+        both(!second.is_empty(), || arrange(first, 0), || arrange(second, middle));
+        true
     }
 
     /// Adds the rows of a signature to the postings they hang on.

@@ -13,6 +13,8 @@ pub struct Memory {
     pub mapped: usize,
     /// Bytes of images that lie on the heap.
     pub heap: usize,
+    /// Bytes that were derived from the constants for evaluating many rows at once.
+    pub tables: usize,
     /// Bytes of the sets of removed subscriptions.
     pub tombstones: usize,
 }
@@ -26,6 +28,7 @@ impl Memory {
             let sizes = image.sizes();
             memory.layout += image.byte_count() - sizes.iter().map(|(_, bytes)| bytes).sum::<usize>();
             *if image.is_mapped() { &mut memory.mapped } else { &mut memory.heap } += image.byte_count();
+            memory.tables += part.segment.tables.memory_bytes();
             memory.tombstones += part.removed.memory_bytes();
             if memory.sections.is_empty() {
                 memory.sections = sizes.iter().map(|(name, _)| (snake_case(name), 0)).collect();

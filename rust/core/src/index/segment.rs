@@ -6,7 +6,7 @@ use super::columns::{Comparand, Comparands, Value};
 use super::computed::Computed;
 use super::image::{Image, Section};
 use super::labels::bindings;
-use super::zones::Zones;
+use super::table::{Constants, Tables};
 use crate::paths::{Edge, Trie};
 use crate::pattern::{Atom, Pattern};
 use crate::predicates::{PredicateIndex, Strings};
@@ -87,6 +87,7 @@ pub struct Segment {
     symbols: Symbols,
     streams: Vec<Box<str>>,
     prefixes: Vec<Box<str>>,
+    pub(super) tables: Tables,
     /// For warnings, made when first needed: by a hash of their form, the rows that are not looked up by constants.
     pub(crate) unindexed: OnceLock<HashMap<u64, usize, FixedState>>,
 }
@@ -107,6 +108,7 @@ impl Segment {
             symbols,
             streams,
             prefixes,
+            tables: Tables::default(),
             unindexed: OnceLock::new(),
         })
     }
@@ -222,6 +224,7 @@ impl Segment {
             cells: self.image.section(Section::Cells),
             columns: self.image.section(Section::Columns),
             zones: self.image.section(Section::Zones),
+            tables: &self.tables,
             row_subscriptions,
             // No row is without subscriptions.
             one_each: row_subscriptions.len() == self.ids().len() + 1,
@@ -259,6 +262,7 @@ pub struct View<'a> {
     cells: &'a [Cell],
     columns: &'a [u64],
     zones: &'a [f32],
+    pub(super) tables: &'a Tables,
     row_subscriptions: &'a [u32],
     /// Whether each row has one subscription, which then has its number.
     one_each: bool,
@@ -375,18 +379,17 @@ impl<'a> View<'a> {
         Comparands::read(&self.columns[signature.column as usize..], signature.are_halves, count)
     }
 
-    /// A column: the constants of one slot for all rows of a signature.
+    /// What the [table](Self::table) of a signature reads.
     #[inline]
-    pub fn column(&self, signature: &Signature, slot: u32) -> Comparands<'a> {
-        let rows = signature.rows.len();
-        self.all_constants(signature).slice(slot as usize * rows..(slot as usize + 1) * rows)
-    }
-
-    /// The zones of a column, if the signature has any.
-    #[inline]
-    pub fn zones(&self, signature: &Signature, slot: u32) -> Option<Zones<'a>> {
-        let zones = self.zones.get(signature.zone as usize..)?;
-        Some(Zones::of(zones, slot, signature.rows.len()))
+    pub fn table_constants(&self, signature: &Signature) -> Constants<'a> {
+        Constants {
+            query: self.query(signature),
+            strings: self.strings,
+            rows: signature.rows.len(),
+            slots: signature.slots,
+            values: self.all_constants(signature),
+            zones: self.zones.get(signature.zone as usize..),
+        }
     }
 
     /// The constant of one row and slot, as stored.

@@ -1,10 +1,12 @@
 //! Zones: the least and the greatest constant of each block of rows, so that columns need not be read everywhere.
 //!
-//! Rows that hang together are arranged as the leaves of a k-d tree (Bentley, CACM 18(9), 1975) over their number
-//! constants: split at the median of one column, then of the next, down to single blocks. A block then covers a small
-//! box, and few boxes contain the values of a document.
+//! Rows that hang together are arranged as the leaves of a k-d tree (Bentley, CACM 18(9), 1975) over the columns
+//! of their table: split at the median of one column, then of the next, down to single blocks. A block then covers a
+//! small box, and few boxes contain the values of a document. The image has the zones of blocks of rows; those of blocks
+//! of blocks are derived from them (`table/series.rs`).
 
 use super::columns::{Comparand, Value};
+use std::ops::Range;
 
 /// Rows of a block.
 pub const ZONE_ROWS: usize = 32;
@@ -29,14 +31,11 @@ impl<'a> Zones<'a> {
     }
 }
 
-/// Appends the zones of one column: least, then greatest constants. Strings have no useful order: theirs say nothing.
+/// Appends the zones of one column: least, then greatest [coordinates](Comparand::as_coordinate).
 pub(super) fn write(column: &[Value], into: &mut Vec<f32>) {
-    let is_string = column[0].as_string().is_some();
-    let blocks = || column.chunks(ZONE_ROWS).map(|block| block.iter().map(|value| value.as_number()));
-    into.extend(
-        blocks().map(|block| if is_string { f32::NEG_INFINITY } else { below(block.fold(f64::MAX, f64::min)) }),
-    );
-    into.extend(blocks().map(|block| if is_string { f32::INFINITY } else { above(block.fold(f64::MIN, f64::max)) }));
+    let blocks = || column.chunks(ZONE_ROWS).map(|block| block.iter().map(|value| value.as_coordinate()));
+    into.extend(blocks().map(|block| below(block.fold(f64::INFINITY, f64::min))));
+    into.extend(blocks().map(|block| above(block.fold(f64::NEG_INFINITY, f64::max))));
 }
 
 fn below(value: f64) -> f32 {
@@ -49,26 +48,48 @@ fn above(value: f64) -> f32 {
     if f64::from(rounded) < value { rounded.next_up() } else { rounded }
 }
 
-/// The order of `points` (of so many numbers each, one point after the other) in which each block holds near ones, for
-/// rows that start at row `start` of their signature.
-pub(super) fn arrange(points: &[f64], dimensions: usize, start: usize) -> Vec<u32> {
-    let count = points.len() / dimensions;
-    let mut order: Vec<u32> = (0..count as u32).collect();
-    // Each level halves the rows, so this is never deep.
-    let mut parts = vec![(0, count, 0)];
-    while let Some((from, to, level)) = parts.pop() {
-        let first = (start + from).div_ceil(ZONE_ROWS) * ZONE_ROWS - start;
-        let blocks = to.saturating_sub(first).div_ceil(ZONE_ROWS);
-        // Splits lie on borders of blocks.
-        let middle = first + blocks / 2 * ZONE_ROWS;
-        if middle <= from || middle >= to {
-            continue;
-        }
-        let value = |point: u32| points[point as usize * dimensions + level % dimensions];
-        order[from..to]
-            .select_nth_unstable_by(middle - from, |a, b| value(*a).total_cmp(&value(*b)).then_with(|| a.cmp(b)));
-        parts.push((from, middle, level + 1));
-        parts.push((middle, to, level + 1));
+/// A value for each row of a signature, by which rows are arranged.
+#[derive(Debug)]
+pub(super) struct Dimension {
+    pub(super) values: Vec<f64>,
+    /// Whether it has few values that are tested for equality. Rows are split by such dimensions first.
+    pub(super) is_category: bool,
+}
+
+/// Arranges neighbouring rows, the first of which is at place `start` of its signature, so that each block holds near
+/// ones.
+pub(super) fn arrange(rows: &mut [u32], start: usize, dimensions: &[Dimension]) {
+    let mut parts = vec![(start..start + rows.len(), 0)];
+    while let Some((places, turn)) = parts.pop() {
+        let Some(middle) = border_within(&places) else { continue };
+        let part = &mut rows[places.start - start..places.end - start];
+        let differs = |number: &usize| {
+            let values = &dimensions[*number].values;
+            part.iter().any(|row| values[*row as usize] != values[part[0] as usize])
+        };
+        let categories = (0..dimensions.len()).filter(|number| dimensions[*number].is_category);
+        let in_turn = (turn..turn + dimensions.len()).map(|number| number % dimensions.len());
+        let Some(number) = categories.chain(in_turn).find(differs) else { continue };
+        let Dimension { values, is_category } = &dimensions[number];
+        let order = |a: &u32, b: &u32| values[*a as usize].total_cmp(&values[*b as usize]).then_with(|| a.cmp(b));
+        let (_, median, _) = part.select_nth_unstable_by(middle - places.start, order);
+        let (middle, turn) = if *is_category {
+            // A category stays together, so that its rows are arranged by the other dimensions as a whole.
+            let median = values[*median as usize];
+            let has_less = part.iter().any(|row| values[*row as usize] < median);
+            let is_before = |row: &u32| values[*row as usize] < median || !has_less && values[*row as usize] == median;
+            part.sort_by_key(|row| !is_before(row));
+            (places.start + part.partition_point(is_before), turn)
+        } else {
+            (middle, number + 1)
+        };
+        parts.extend([(places.start..middle, turn), (middle..places.end, turn)]);
     }
-    order
+}
+
+/// The border of blocks nearest to the middle of some places, of the highest level of zones that has one within them.
+fn border_within(places: &Range<usize>) -> Option<usize> {
+    let sizes = (1..=(places.end - 1).checked_ilog(ZONE_ROWS)?).rev().map(|level| ZONE_ROWS.pow(level));
+    let nearest = |size: usize| (places.start.midpoint(places.end) + size / 2) / size * size;
+    sizes.map(nearest).find(|border| places.start < *border && *border < places.end)
 }

@@ -2,7 +2,7 @@
 
 use super::bits::BitSet;
 use super::checks::Comparison;
-use super::columns::{FlatPlan, FlatView, Scratch};
+use super::columns::Columns;
 use super::hit_nodes::{DocumentHits, WantedLists};
 use super::joins::{Joiner, Operands, Pair, meet};
 use super::leads::{Candidate, Test};
@@ -12,15 +12,15 @@ use super::routing::Tally;
 use super::verify::Verifier;
 use crate::budget::Budget;
 use crate::document::Document;
+use crate::index::table::MIN_TABLE_ROWS;
 use crate::index::{Signature, View};
 use crate::predicates::{Guard, GuardList, NO_POSTING, Posting, PredicateIndex, RowRun};
 use crate::xpath::ast::ConstantRef;
 use crate::xpath::symbols::DocumentSymbols;
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashSet;
 use smallvec::SmallVec;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// What happened to rows, over all documents.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,13 +46,6 @@ impl std::ops::AddAssign for RowCounts {
         self.verified += other.verified;
     }
 }
-
-/// Runs shorter than this are verified row by row: looking up values for columns would cost more.
-const MIN_COLUMNAR_ROWS: usize = 4;
-const MIN_COMPUTED_ROWS: usize = 256;
-
-/// So many rows of one signature in a row are worth an evaluation for all of them.
-const MIN_GROUP_ROWS: usize = 16;
 
 /// Longer runs go to columns instead of being checked row by row.
 const MAX_CHECKED_ROWS: usize = 16;
@@ -139,18 +132,18 @@ pub(super) struct Kept {
     joiner: Joiner,
     wanted_lists: WantedLists,
     rows_seen: BitSet,
-    flat_plans: HashMap<u32, Option<Arc<FlatPlan>>, FixedState>,
-    /// What the plans see in the document.
-    flat_views: HashMap<u32, Option<FlatView>, FixedState>,
-    /// Whether the document may satisfy any row of a signature.
-    possible: HashMap<u32, bool, FixedState>,
-    scratch: Scratch,
+    columns: Columns,
+    /// Candidates that wait for the others of their signature: signature and rows.
+    deferred: Vec<(u32, Range<u32>)>,
 }
 
 impl Kept {
     /// Bytes in use.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.rows_seen.memory_bytes() + self.joiner.memory_bytes() + self.wanted_lists.memory_bytes()
+        self.rows_seen.memory_bytes()
+            + self.joiner.memory_bytes()
+            + self.wanted_lists.memory_bytes()
+            + self.columns.memory_bytes()
     }
 }
 
@@ -188,9 +181,6 @@ pub(super) struct Decider<'a> {
     pending: Vec<(u32, u32)>,
     batch: Vec<(Signature, u32)>,
     constants: Vec<ConstantRef<'a>>,
-    held: Vec<u32>,
-    /// The signature whose rows were to be verified last, how many of them, and whether any may be satisfied.
-    streak: (u32, usize, bool),
     /// Candidates that are not decided by what is asked first. They wait, so that little else is read while tests are.
     pairs: Vec<Paired>,
     others: Vec<(Posting, &'a RowRun)>,
@@ -210,8 +200,7 @@ impl<'a> Decider<'a> {
         satisfied: Vec<Range<u32>>,
     ) -> Decider<'a> {
         kept.joiner.clear();
-        kept.flat_views.clear();
-        kept.possible.clear();
+        kept.deferred.clear();
         kept.wanted_lists.clear(index.predicates.posting_count());
         Decider {
             view: index.view,
@@ -225,8 +214,6 @@ impl<'a> Decider<'a> {
             pending: Vec::new(),
             batch: Vec::new(),
             constants: Vec::new(),
-            held: Vec::new(),
-            streak: (u32::MAX, 0, true),
             pairs: Vec::new(),
             others: Vec::new(),
             tally: None,
@@ -282,7 +269,7 @@ impl<'a> Decider<'a> {
             }
         }
         self.decide_others();
-        self.verify_pending();
+        self.judge_deferred();
         self.verify_waiting();
         self.kept.rows_seen.clear();
         self.tell();
@@ -469,43 +456,52 @@ impl<'a> Decider<'a> {
         if matches!(passage, Passage::Decided) {
             self.out.rows.decided += rows.len() as u64;
             append(&mut self.out.satisfied, self.view.subscriptions_of_rows(rows));
-        } else if !self.is_columnar(run, rows.len()) || !self.refine(run, rows.clone()) {
-            self.verify(run.signature, rows);
-        }
-        if self.pending.len() >= VERIFY_BATCH {
-            self.verify_pending();
-        }
-    }
-
-    /// Whether so many rows of a run are worth trying by columns. Few are, if the values that they compare are computed and
-    /// the signature is large, so that other runs are likely to need them too.
-    #[inline]
-    fn is_columnar(&self, run: &RowRun, rows: usize) -> bool {
-        let is_computed = |signature: Signature| !signature.plain && signature.rows.len() >= MIN_COMPUTED_ROWS;
-        rows >= MIN_COLUMNAR_ROWS || is_computed(self.view.signature(run.signature))
-    }
-
-    fn verify(&mut self, signature: u32, rows: Range<u32>) {
-        if self.is_possible(signature, rows.len()) {
-            self.pending.extend(rows.map(|row| (signature, row)));
+        } else {
+            match self.kept.deferred.last_mut() {
+                Some((signature, last)) if (*signature, last.end) == (run.signature, rows.start) => last.end = rows.end,
+                _ => self.kept.deferred.push((run.signature, rows)),
+            }
         }
     }
 
-    /// Whether so many rows of a signature may be satisfied. Where many are to be verified, the conditions without
-    /// constants are decided once for all.
-    #[inline]
-    fn is_possible(&mut self, number: u32, rows: usize) -> bool {
-        let (last, count, is_possible) = &mut self.streak;
-        if *last != number {
-            (*last, *count, *is_possible) = (number, 0, true);
+    /// Judges the candidates that nothing has decided: those of one signature together by columns, if they are many,
+    /// and the rest one by one.
+    fn judge_deferred(&mut self) {
+        let (view, mut deferred) = (self.view, std::mem::take(&mut self.kept.deferred));
+        deferred.sort_unstable_by_key(|(_, rows)| rows.start);
+        for group in deferred.chunk_by(|a, b| a.0 == b.0) {
+            let (number, rows) = (group[0].0, group.iter().map(|(_, rows)| rows.clone()));
+            let count: usize = rows.clone().map(|rows| rows.len()).sum();
+            if self.tally.is_some() && !rows.clone().any(|rows| self.matters(rows)) {
+                continue;
+            }
+            let (pending, satisfied) = (&mut self.pending, &mut self.out.satisfied);
+            let (columnar, evaluator) = (&mut self.out.rows.columnar, &mut self.verifier.evaluator);
+            *columnar += count as u64;
+            let mut found = |rows: Range<u32>, is_satisfied: bool| {
+                if is_satisfied {
+                    return append(satisfied, view.subscriptions_of_rows(rows));
+                }
+                *columnar -= rows.len() as u64;
+                pending.extend(rows.map(|row| (number, row)));
+            };
+            if count < MIN_TABLE_ROWS
+                || !self.kept.columns.judge(
+                    (&view, &view.signature(number)),
+                    rows.clone(),
+                    evaluator,
+                    self.budget,
+                    &mut found,
+                )
+            {
+                rows.for_each(|rows| found(rows, false));
+            }
+            if self.pending.len() >= VERIFY_BATCH {
+                self.verify_pending();
+            }
         }
-        if *count < MIN_GROUP_ROWS && *count + rows >= MIN_GROUP_ROWS {
-            let query = self.view.query(&self.view.signature(number));
-            *is_possible =
-                *self.kept.possible.entry(number).or_insert_with(|| self.verifier.may_hold(query, self.budget));
-        }
-        *count += rows;
-        *is_possible
+        self.verify_pending();
+        self.kept.deferred = deferred;
     }
 
     /// Verifies the pending rows. What it reads of the index is scattered over memory, so it reads the same part of
@@ -537,42 +533,5 @@ impl<'a> Decider<'a> {
             }
         }
         self.pending.clear();
-    }
-
-    /// Decides the rows of a flat signature by columns; false if the signature is not flat.
-    fn refine(&mut self, run: &RowRun, rows: Range<u32>) -> bool {
-        let view = self.view;
-        let signature = view.signature(run.signature);
-        let plan = self.kept.flat_plans.entry(run.signature).or_insert_with(|| {
-            let mut constants = Vec::new();
-            view.constants(&signature, signature.rows.start, &mut constants);
-            let pattern = view.pattern(&signature, &constants);
-            let access: Vec<_> = view.access(&signature, &pattern).collect();
-            FlatPlan::new(&pattern, &access).map(Arc::new)
-        });
-        let Some(plan) = plan.clone() else { return false };
-        if plan.residual && !self.is_possible(run.signature, rows.len()) {
-            return true;
-        }
-        let Kept { flat_views, scratch, .. } = &mut *self.kept;
-        let seen = flat_views.entry(run.signature).or_insert_with(|| {
-            FlatView::new(&plan, &view, &signature, &mut self.verifier.evaluator, scratch, self.budget)
-        });
-        let Some(seen) = seen.as_ref().filter(|_| self.budget.allowance() > 0) else { return false };
-        self.out.rows.columnar += rows.len() as u64;
-        let mut held = std::mem::take(&mut self.held);
-        held.clear();
-        self.budget.charge(seen.cost(rows.len()));
-        seen.refine(&plan, &view, &signature, rows, scratch, &mut held);
-        let residual = seen.residual;
-        for row in &held {
-            if residual {
-                self.verify(run.signature, *row..row + 1);
-            } else {
-                append(&mut self.out.satisfied, view.subscriptions_of(*row));
-            }
-        }
-        self.held = held;
-        true
     }
 }

@@ -113,15 +113,6 @@ impl<'d> Verifier<'d> {
         }
         outcome
     }
-
-    /// Whether the document may satisfy the expression with any constants; charges the budget.
-    pub(super) fn may_hold(&mut self, query: Query<'d>, budget: &mut Budget) -> bool {
-        // It is for many rows, but must leave them their turns.
-        self.evaluator.allow(budget.allowance().saturating_mul(16).min(budget.left() / 16));
-        let outcome = self.evaluator.may_hold(query);
-        budget.charge(self.evaluator.cost());
-        outcome != Ok(false)
-    }
 }
 
 impl<'a> Attempt<'a, '_> {

@@ -72,6 +72,11 @@ impl StringPool {
         number
     }
 
+    /// The strings so far, for reading by number only.
+    pub fn numbered(&self) -> Strings<'_> {
+        Strings { bytes: &self.bytes, offsets: &self.offsets, slots: &[] }
+    }
+
     /// The flat form: bytes, offsets, hash slots.
     pub fn freeze(self) -> (Vec<u8>, Vec<u32>, Vec<u32>) {
         let slots = hash_slots(&self.bytes, &self.offsets);

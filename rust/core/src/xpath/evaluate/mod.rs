@@ -28,13 +28,14 @@ pub use value::{Computed, NodeRef, Value};
 use super::ast::{Constant, ConstantRef, ExprId, Query, Step, Type};
 use super::lists::ElementLists;
 use super::symbols::DocumentSymbols;
-use crate::document::{Document, NodeId};
+use crate::document::{Document, Limits, NodeId, Parser};
 use crate::library::{self, Atomic, DynamicError, Environment, Failure, Item, Meter, Outcome, Sequence};
 use hashbrown::HashMap;
 use memo::{LocalMemo, SharedMemo};
 use std::cell::OnceCell;
 use std::fmt;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 /// Why an evaluation gave up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +116,14 @@ impl<'d> Evaluator<'d> {
         }
     }
 
+    /// An evaluator for expressions that read nothing but constants.
+    pub(crate) fn without_document(cost_limit: u64) -> Self {
+        static EMPTY: LazyLock<(Document, DocumentSymbols)> = LazyLock::new(|| {
+            (Parser::new(Limits::default()).parse_str("<a/>").expect("well-formed"), DocumentSymbols::default())
+        });
+        Evaluator::new(&EMPTY.0, &EMPTY.1, cost_limit)
+    }
+
     /// The document.
     pub fn document(&self) -> &'d Document {
         self.document
@@ -179,14 +188,6 @@ impl<'d> Evaluator<'d> {
     pub fn boolean(&mut self, query: Query<'d>, constants: &[ConstantRef<'d>]) -> Result<bool, EvaluateError> {
         let held = self.lenient(query, constants, |run| run.boolean(query.root, Context::of(NodeRef::ROOT)))?;
         Ok(held == Some(true))
-    }
-
-    /// Whether an expression may be true at the document node, whatever its constants are.
-    ///
-    /// # Errors
-    /// If it costs more than the limit.
-    pub fn may_hold(&mut self, query: Query<'d>) -> Result<bool, EvaluateError> {
-        Ok(self.lenient(query, &[], |run| run.may_hold(query.root, NodeRef::ROOT))? == Some(true))
     }
 
     /// The value of an expression at a node; no nodes if it ends in a dynamic error.
@@ -272,10 +273,35 @@ impl<'d> Evaluator<'d> {
         constants: &[ConstantRef<'d>],
         item: &Item<'d>,
     ) -> Result<Option<Sequence<'d>>, EvaluateError> {
+        self.items_in(query, expr, constants, &Focus { item: item.clone(), position: 1, size: 1 })
+    }
+
+    /// The same with any focus.
+    pub(crate) fn items_in(
+        &mut self,
+        query: Query<'d>,
+        expr: ExprId,
+        constants: &[ConstantRef<'d>],
+        focus: &Focus<'d>,
+    ) -> Result<Option<Sequence<'d>>, EvaluateError> {
         self.lenient(query, constants, |run| {
             // It is asked for at item after item.
             run.nesting = 1;
-            run.focused(item, (1, 1), |run, context| run.sequence(expr, context))
+            run.focused(&focus.item, (focus.position, focus.size), |run, context| run.sequence(expr, context))
+        })
+    }
+
+    /// The effective boolean value of a subexpression with any focus; none if it is unknown.
+    pub(crate) fn truth_at(
+        &mut self,
+        query: Query<'d>,
+        expr: ExprId,
+        constants: &[ConstantRef<'d>],
+        focus: &Focus<'d>,
+    ) -> Result<Option<bool>, EvaluateError> {
+        self.lenient(query, constants, |run| {
+            run.nesting = 1;
+            run.focused(&focus.item, (focus.position, focus.size), |run, context| run.boolean(expr, context))
         })
     }
 

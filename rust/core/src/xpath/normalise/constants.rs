@@ -1,20 +1,12 @@
 //! Constant folding, by the evaluator itself.
 
 use super::Normaliser;
-use crate::document::{Document, Limits, Parser};
 use crate::library::{Atomic, Function, Item, effective_boolean};
 use crate::xpath::ast::{Constant, Expr, ExprId, Type};
 use crate::xpath::evaluate::{Evaluator, Focus, Program};
-use crate::xpath::symbols::DocumentSymbols;
-use std::sync::LazyLock;
 
 /// What costs more is left to each document.
 const FOLDING_COST: u64 = 20_000;
-
-/// Constant expressions do not look at it.
-static NO_DOCUMENT: LazyLock<(Document, DocumentSymbols)> = LazyLock::new(|| {
-    (Parser::new(Limits::default()).parse_str("<a/>").expect("well-formed"), DocumentSymbols::default())
-});
 
 impl Normaliser<'_> {
     /// Whether an expression has one value for all documents.
@@ -44,14 +36,13 @@ impl Normaliser<'_> {
             return None;
         }
         self.reads_constants |= self.query().facts(id).has_constants();
-        let (document, symbols) = &*NO_DOCUMENT;
         let program = Program {
             query: self.builder.query(id),
             constants: &self.builder.constants,
             host: None,
             is_repeated: false,
         };
-        let mut evaluator = Evaluator::new(document, symbols, FOLDING_COST);
+        let mut evaluator = Evaluator::without_document(FOLDING_COST);
         let value = evaluator.sequence(program, &Focus::node(0));
         self.spend(evaluator.cost() as usize / 64);
         read(&value.ok()?)

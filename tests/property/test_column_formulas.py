@@ -1,0 +1,200 @@
+"""Random forms with arithmetic, aggregates, positions, strings and dates: columns against the naive matcher.
+
+A form is drawn from a grammar, and has placeholders for the constants in which its rows differ. Constants and documents
+draw from few values, so that rows lie exactly on the bounds of comparisons.
+"""
+
+import random
+import re
+from collections.abc import Callable
+
+import pytest
+
+from sardonyx import Broker
+from tests.property.profiles import SEED, rounds
+
+Grammar = dict[str, list[str]]
+
+_HUGE = "9" * 400
+_WORDS = ["", "a", "b", "ab", "ba", "abc", "é", "aé", "bca b", "abcabcab", "b abcabcabc", "10", "9", "zz"]
+_DAYS = [f"2026-05-{day:02}" for day in range(1, 12)]
+
+CONSTANTS: dict[str, Callable[[random.Random], object]] = {
+    "n": lambda pick: pick.choice((pick.randint(-6, 12), pick.randint(-60, 120) / 10, pick.randint(0, 3))),
+    "x": lambda pick: (
+        pick.choice((_HUGE, "-" + _HUGE, "0", "-0", "0.1")) if pick.random() < 0.05 else pick.randint(1, 9)
+    ),
+    "i": lambda pick: pick.randint(1, 9),
+    "z": lambda pick: pick.randint(-3, 40),
+    "d": lambda pick: f"{pick.randint(-30, 90) / 10:.1f}",
+    "e": lambda pick: f"{pick.randint(-30, 90)}e-1",
+    "w": lambda pick: repr(pick.choice(_WORDS[1:]) + pick.choice(("", "", "a", "b", "c"))),
+    "k": lambda pick: repr(pick.choice(_WORDS[:4])),
+    "t": lambda pick: repr(pick.choice(_DAYS)),
+    "m": lambda pick: repr(f"{pick.choice(_DAYS)}T0{pick.randint(0, 2)}:00:00Z"),
+    "h": lambda pick: repr(f"{pick.choice(('', '', '-'))}PT{pick.randint(0, 20) * 12}H"),
+}
+
+_COMMON: Grammar = {
+    "filter": ["/r/s[{test}]", "//s[{test}]", "/r[{whole}]", "/r[{whole}]", "/r[not(s[{test}])]", "//s[{test}]/p"],
+    "op": ["=", "!=", "<", "<=", ">", ">="],
+    "sign": ["+", "-", "*", "div", "+", "-", "*", "mod"],
+    "node": ["p", "q", "@v", "@v", "../@v", "p[1]", "q[. > #n]"],
+    "number": ["{node}", "{node}", "#n", "#i", "({number} {sign} {number})", "({node} {sign} #n)", "-{node}", "{call}"],
+    "call": ["{rounding}({number} * #d)", "(@v - $d) * (@v - $d)", "count(p[. > #n])", "number({number})"],
+    "rounding": ["floor", "ceiling", "round"],
+    "text": ["k", "@w", "@w", "concat(@w, 'b')", "string(k[. != #k])", "substring(@w, #i)"],
+    "search": ["contains", "starts-with", "ends-with"],
+    "test": [
+        *["{number} {op} {number}", "{node} {op} #n", "{node} * #x {op} #x"] * 2,
+        "{test} and {test}",
+        "({test} or {test})",
+        "not({test})",
+        "{text} = #w",
+        "{text} != #k",
+        "{search}({text}, #w)",
+        "{search}(#w, {text})",
+        "({test}) = ({test})",
+        "boolean({number})",
+        "position() {op} #i",
+        "matches(@w, #k)",
+    ],
+    "nodes": ["s[{test}]", "s[k = #k]", "s[{test}][#i]", "s[{test}][last()]", "s[#i]", "(s[{test}] | s[@v > #n])"],
+    "whole": [
+        "count({nodes}) {op} #i",
+        "sum({nodes}/@v) {op} #n",
+        "{nodes}/@v {op} #n",
+        "{nodes}/@v * 2 {op} {nodes}/q",
+        "{nodes}/following-sibling::s[{test}]",
+        "{nodes}/preceding-sibling::s[1]/@v {op} #n",
+        "({nodes}/p)[#i] {op} #n",
+        "string-length({nodes}/@w) {op} #i",
+        "{search}({nodes}/@w, #w)",
+        "not({whole})",
+        "{whole} and {whole}",
+    ],
+}
+_MODERN: Grammar = {
+    "number": [
+        "xs:decimal(@v)",
+        "xs:integer(@v)",
+        "#d",
+        "#e",
+        "#z",
+        "abs({number})",
+        "(if ({test}) then #z else {node})",
+    ],
+    "moment": ["xs:date(@t)", "xs:date(#t)", "(xs:date(@t) + {duration})", "(xs:date(../@t) - {duration})"],
+    "instant": ["xs:dateTime(@m)", "xs:dateTime(#m)", "(xs:dateTime(@m) + {duration})", "xs:dateTime(../@m)"],
+    "duration": ["xs:dayTimeDuration(#h)"],
+    "value op": ["eq", "ne", "lt", "le", "gt", "ge"],
+    "quantifier": ["some", "every"],
+    "aggregate": ["sum", "avg", "min", "max"],
+    "test": [
+        "{text} {op} #w",
+        "#w {value op} {text}",
+        "{number} {value op} {number}",
+        "xs:decimal(@v) {sign} #d {op} #d",
+        "xs:integer(@v) mod #z {op} #i",
+        "@v * (10 div #z) {op} #d",
+        "{moment} {op} {moment}",
+        "not(@t {op} xs:date(#t))",
+        "{instant} {op} {instant}",
+        "{instant} - {instant} {op} {duration}",
+        "{node} {op} (#z, #z)",
+        "not({text} = (#w, #w))",
+        "({quantifier} $v in p satisfies $v * #z {op} #d)",
+        "({quantifier} $v in (@v + #z, q * #d) satisfies $v {op} #z)",
+        "({quantifier} $v in tokenize(@w, 'c') satisfies $v {op} #w)",
+        "(let $v := p[. > #z] return $v[1] > #z and ../s[@v = $v])",
+        "exists({number})",
+    ],
+    "whole": [
+        "{aggregate}({nodes}/@v) {op} #z",
+        "{aggregate}({nodes}/xs:decimal(@v)) {op} #d",
+        "{aggregate}(for $s in {nodes} return $s/@v * #d) {op} #z",
+        "{aggregate}(s ! abs(@v - #z)) * #d {op} {aggregate}(s/@v)",
+        "count(distinct-values({nodes}/k)) {op} #i",
+        "({quantifier} $s in {nodes} satisfies $s/@v {op} #d)",
+        "head({nodes})/@v {value op} #w",
+        "{nodes}/@v - #z {op} 1",
+    ],
+}
+GRAMMARS: dict[str, Grammar] = {
+    "xpath": _COMMON,
+    "xpath3": {name: _COMMON.get(name, []) + _MODERN.get(name, []) for name in _COMMON | _MODERN},
+}
+
+
+def _form(pick: random.Random, grammar: Grammar) -> str:
+    def expanded(rule: str, depth: int) -> str:
+        return re.sub(r"\{([a-z ]+)\}", lambda name: expanded(choice(name[1], depth), depth + 1), rule)
+
+    def choice(name: str, depth: int) -> str:
+        rules = grammar[name]
+        return pick.choice([rule for rule in rules if depth < 3 or f"{{{name}}}" not in rule])
+
+    while len(form := expanded("{filter}", 0)) > 220:
+        pass
+    return form
+
+
+def _row(pick: random.Random, form: str) -> str:
+    """Each `#d` is a constant of its own, and all `$d` are the same one."""
+    form = form.replace("$d", str(CONSTANTS["d"](pick)))
+    return re.sub(r"#(\w)", lambda kind: str(CONSTANTS[kind[1]](pick)), form)
+
+
+def _document(pick: random.Random) -> str:
+    """In every other document, values may be missing, repeated, infinite or no numbers."""
+    is_odd = pick.random() < 0.5
+
+    def number() -> object:
+        if is_odd and pick.random() < 0.2:
+            return pick.choice(("NaN", "", "x", "INF", "-INF", "-0", "0", _HUGE, "1e1", "0.30000000000000004"))
+        return pick.choice((pick.randint(-3, 9), pick.randint(-30, 90) / 10))
+
+    def attributes() -> str:
+        instant = f"{pick.choice(_DAYS)}T0{pick.randint(0, 2)}:00:00{pick.choice(('', '', '.0004', '.0007'))}Z"
+        day = pick.choice(_DAYS) + pick.choice(("", "", "+02:00"))
+        values = {"v": number(), "w": pick.choice(_WORDS), "t": day, "m": instant}
+        return " ".join(f'{name}="{value}"' for name, value in values.items() if not is_odd or pick.random() < 0.9)
+
+    def record() -> str:
+        names = [name for name in "pqk" for _ in range(pick.choice((0, 1, 1, 2, 3)) if is_odd else 1)]
+        children = (f"<{name}>{pick.choice(_WORDS[:5]) if name == 'k' else number()}</{name}>" for name in names)
+        return f"<s {attributes()}>{''.join(children)}</s>"
+
+    return f"<r {attributes()}>{''.join(record() for _ in range(pick.choice((0, 1, 1, 2, 3, 5, 20))))}</r>"
+
+
+@pytest.mark.parametrize("language", GRAMMARS)
+@rounds(quick=60, soak=3_000)
+def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
+    """Without zones and with two levels of them, in one segment and in two, and with rows unregistered."""
+    columnar = verified = divided = 0
+    for round_ in range(count):
+        pick = random.Random(f"{SEED} {language} {round_}")
+        form = _form(pick, GRAMMARS[language])
+        queries = [_row(pick, form) for _ in range(pick.choice((40, 300, 300, 300, 1_500)))]
+        rows = [{"id": str(number), "query": query, "language": language} for number, query in enumerate(queries)]
+        fast, naive = Broker(matcher="inverted"), Broker(matcher="naive")
+        border = pick.choice((len(rows), len(rows) * 2 // 3))
+        removed = pick.sample(range(len(rows)), 3)
+        for broker in (fast, naive):
+            refused = [row for part in (rows[:border], rows[border:]) for row in broker.register_many(part).refused]
+            assert not refused, form
+            for number in removed:
+                broker.unregister(str(number))
+        documents = [_document(pick) for _ in range(6)]
+        found, expected = fast.match_batch(documents, threads=1), naive.match_batch(documents, threads=1)
+        assert found.errors.num_rows <= expected.errors.num_rows, form
+        for document, own, right in zip(documents, found.ids(), expected.ids(), strict=True):
+            differ = sorted(set(own) ^ set(right))
+            assert not differ, f"round {round_}: {queries[int(differ[0])]} is {differ[0] in right} on {document}"
+            assert len(own) == len(right), form
+            divided += 0 < len(right) < len(rows) - len(removed)
+        columnar += fast.stats()["columnar_rows"]
+        verified += fast.stats()["verified_rows"]
+    assert divided > count, "too few documents tell the rows of a form apart"
+    assert columnar > 2 * verified
