@@ -106,6 +106,7 @@ impl BitSet {
 }
 
 /// The numbers of the bits that are set.
+#[inline]
 pub(super) fn numbers(mut word: u64) -> impl Iterator<Item = u32> + Clone {
     std::iter::from_fn(move || {
         let bit = word.trailing_zeros();

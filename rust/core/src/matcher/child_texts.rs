@@ -16,6 +16,8 @@ use smallvec::SmallVec;
 /// The paths of one [`ChildTexts`]: one bit each, and one more that tells [`UNKNOWN`] from all sets of them.
 pub(super) const MAX_PATHS: usize = 63;
 const UNKNOWN: u64 = u64::MAX;
+/// A shorter text is worth a look whether it is in lower case already.
+const SHORT_TEXT: usize = 32;
 
 /// Child and attribute steps from the context node.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,6 +73,7 @@ pub(super) fn child_text(query: Query<'_>) -> Option<(ChildPath, Conversions)> {
 
 impl Conversions {
     /// Whether the text stays as it is.
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -102,6 +105,7 @@ impl Conversions {
 
 #[inline(always)]
 fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t str {
+    let is_caseless = |byte: u8| byte.is_ascii() & !byte.is_ascii_uppercase();
     buffer.clear();
     match function {
         Function::NormalizeSpace => {
@@ -109,6 +113,7 @@ fn convert<'t>(function: Function, text: &'t str, buffer: &'t mut String) -> &'t
                 return &text[part];
             }
         }
+        Function::LowerCase if text.len() < SHORT_TEXT && text.bytes().all(is_caseless) => return text,
         Function::LowerCase => text::push_lower_case(buffer, text),
         Function::UpperCase => *buffer = text::upper_case(text),
         Function::Fold => *buffer = text::fold(text),
@@ -141,6 +146,10 @@ pub(super) struct ChildTexts {
     own: u64,
     attributes: u64,
     children: u64,
+    /// The paths that end at the first node that passes their first step.
+    direct: u64,
+    /// The kinds of nodes that may pass a first step, as bits.
+    kinds: u8,
     /// The paths with a reader that [reads missing nodes](Reader::reads_missing).
     missed: u64,
 }
@@ -166,11 +175,13 @@ pub(super) struct Reached {
     open: u64,
     /// Nodes that were looked at.
     pub(super) visited: u64,
+    /// Bytes by which the [`ChildTexts`] have grown.
+    pub(super) grown: usize,
 }
 
 impl Default for Reached {
     fn default() -> Reached {
-        Reached { nodes: [0; MAX_PATHS], found: 0, failed: 0, open: 0, visited: 0 }
+        Reached { nodes: [0; MAX_PATHS], found: 0, failed: 0, open: 0, visited: 0, grown: 0 }
     }
 }
 
@@ -217,6 +228,13 @@ impl ChildTexts {
             Some((Axis::Attribute, _)) => self.attributes |= 1 << number,
             Some(_) => self.children |= 1 << number,
         }
+        self.kinds |= match path.steps.first() {
+            None => 0,
+            Some((Axis::Attribute, _)) => 1 << NodeKind::Attribute as u8,
+            Some((_, NodeTest::Text)) => 1 << NodeKind::Text as u8,
+            Some(_) => 1 << NodeKind::Element as u8,
+        };
+        self.direct |= u64::from(path.steps.len() == 1 && !path.wants_one) << number;
         self.missed |= u64::from(reader.reads_missing) << number;
         if number == self.paths.len() {
             self.paths.push((path, Vec::new()));
@@ -232,7 +250,7 @@ impl ChildTexts {
     /// Finds the nodes that the paths lead to from a node.
     #[inline]
     pub(super) fn reach(&mut self, tree: &Tree<'_>, from: NodeId, reached: &mut Reached) {
-        (reached.found, reached.failed, reached.visited) = (self.own, 0, 0);
+        (reached.found, reached.failed, reached.visited, reached.grown) = (self.own, 0, 0, 0);
         reached.open = self.attributes | self.children;
         numbers(self.own).for_each(|number| reached.nodes[number as usize] = from);
         let (mut at, last) = (from + 1, tree.document.node(from).last);
@@ -241,19 +259,19 @@ impl ChildTexts {
             if node.kind != NodeKind::Attribute {
                 reached.open &= self.children;
             }
-            if !matches!(node.kind, NodeKind::Comment | NodeKind::ProcessingInstruction) {
+            if self.kinds >> node.kind as u8 & 1 != 0 {
                 let classes =
                     if node.kind == NodeKind::Element { tree.element_classes } else { tree.attribute_classes };
                 let class = classes[node.name as usize] as usize;
                 let begun = match self.by_class.get(class) {
                     Some(paths) if *paths != UNKNOWN => *paths,
-                    _ => self.classify(tree, class, at),
-                };
-                for number in numbers(begun & reached.open) {
-                    match &self.paths[number as usize].0 {
-                        path if path.steps.len() == 1 => reached.add(number, path, at),
-                        path => reached.descend(tree, number, path, 1, at),
-                    }
+                    _ => self.classify(tree, class, at, &mut reached.grown),
+                } & reached.open;
+                numbers(begun & self.direct).for_each(|number| reached.nodes[number as usize] = at);
+                reached.found |= begun & self.direct;
+                reached.open &= !(begun & self.direct);
+                for number in numbers(begun & !self.direct) {
+                    reached.descend(tree, number, &self.paths[number as usize].0, 1, at);
                 }
             }
             reached.visited += 1;
@@ -263,12 +281,13 @@ impl ChildTexts {
 
     /// The paths whose first step a node passes, and so all nodes of its class.
     #[cold]
-    fn classify(&mut self, tree: &Tree<'_>, class: usize, node: NodeId) -> u64 {
+    fn classify(&mut self, tree: &Tree<'_>, class: usize, node: NodeId, grown: &mut usize) -> u64 {
         let begins = |path: &ChildPath| {
             path.steps.first().is_some_and(|(axis, test)| passes(tree.symbols, tree.document.node(node), *axis, *test))
         };
         let paths = self.paths.iter().enumerate().map(|(number, (path, _))| u64::from(begins(path)) << number).sum();
         if self.by_class.len() <= class {
+            *grown += (class + 1 - self.by_class.len()) * size_of::<u64>();
             self.by_class.resize(class + 1, UNKNOWN);
         }
         self.by_class[class] = paths;
@@ -285,11 +304,5 @@ impl ChildTexts {
                 read(reader, text);
             }
         }
-    }
-
-    /// Bytes in use, without the readers.
-    #[inline]
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(&self.paths[..]) + size_of_val(&self.by_class[..])
     }
 }

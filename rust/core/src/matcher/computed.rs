@@ -12,6 +12,7 @@ use crate::predicates::{NO_POSTING, Posting, PredicateIndex, ProbeKind, constant
 use crate::xpath::evaluate::{Computed, EvaluateError, Evaluator};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use smallvec::SmallVec;
 
 /// The parts of a budget that one value may cost at all nodes together, and that all of them may. Where they cost more,
 /// those who wait for them are evaluated one by one.
@@ -27,7 +28,7 @@ const SHORT_TEXT: usize = 256;
 /// How the values are computed that the nodes of one state have.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    child_texts: Vec<ChildTexts>,
+    child_texts: SmallVec<[ChildTexts; 1]>,
     /// The other values: their numbers, and the states in which they are looked up.
     evaluated: Vec<(u32, StateId)>,
 }
@@ -151,11 +152,10 @@ impl Walker {
             let Accepts { flags, searches, .. } = self.paths.attached(state);
             let reader =
                 Reader { number, state, conversions, reads_missing, flags: *flags, searches: searches.clone() };
+            self.paths.charge(size_of_val(&reader) + size_of_val(&path));
             plan.child_texts[at].add(path, reader);
-            self.paths.charge(size_of::<Reader>());
         }
-        let texts: usize = plan.child_texts.iter().map(ChildTexts::memory_bytes).sum();
-        self.paths.charge(size_of::<Plan>() + size_of_val(&plan.evaluated[..]) + texts);
+        self.paths.charge(size_of::<Plan>() + size_of_val(&plan.evaluated[..]));
         plan
     }
 
@@ -178,9 +178,8 @@ impl Walker {
         let (reached, buffer) = &mut *scratch;
         let (document, symbols) = (evaluator.document(), evaluator.symbols());
         let (element_classes, attribute_classes) = (&self.element_classes[..], &self.attribute_classes[..]);
-        let before = texts.memory_bytes();
         texts.reach(&Tree { document, symbols, element_classes, attribute_classes }, node, reached);
-        self.paths.charge(texts.memory_bytes() - before);
+        self.paths.charge(reached.grown);
         let mut short_costs = reached.visited;
         texts.read(document, reached, |reader, text| {
             let Reader { number, state, conversions, .. } = reader;

@@ -247,11 +247,14 @@ impl<'a> Decider<'a> {
         self.kept.rows_seen.reserve(view.row_count() as usize);
         self.out.rows.candidates += walker.found.rows;
         self.out.rows.decided += walker.found.rows;
+        // Neighbours in a range list are mostly neighbouring rows, whose subscriptions are looked up once.
+        let mut settled = 0..0;
         for run in without_posting(&predicates, walker) {
             if run.is_settled() && self.tally.is_none() {
-                self.out.rows.candidates += run.rows().len() as u64;
-                self.out.rows.decided += run.rows().len() as u64;
-                append(&mut self.out.satisfied, view.subscriptions_of_rows(run.rows()));
+                if settled.end != run.row {
+                    self.settle(std::mem::replace(&mut settled, run.rows()));
+                }
+                settled.end = run.rows().end;
                 continue;
             }
             let (test, _) = Test::new(run, &predicates, &view);
@@ -263,6 +266,7 @@ impl<'a> Decider<'a> {
                 self.others.push((NO_POSTING, run));
             }
         }
+        self.settle(settled);
         for (tests, candidates) in walker.candidates() {
             for (tests, candidates) in tests.chunks(DECIDE_BATCH).zip(candidates.chunks(DECIDE_BATCH)) {
                 self.decide_runs(tests, candidates);
@@ -336,6 +340,16 @@ impl<'a> Decider<'a> {
                 }
                 None => self.others.push((candidate.access, &runs[candidate.run as usize])),
             }
+        }
+    }
+
+    /// Rows are satisfied by their access predicate alone.
+    #[inline]
+    fn settle(&mut self, rows: Range<u32>) {
+        if !rows.is_empty() {
+            self.out.rows.candidates += rows.len() as u64;
+            self.out.rows.decided += rows.len() as u64;
+            append(&mut self.out.satisfied, self.view.subscriptions_of_rows(rows));
         }
     }
 

@@ -8,7 +8,7 @@ use super::leads::LeadRanges;
 use super::postings::{Index, Walker};
 use crate::document::{Document, NodeId};
 use crate::paths::{StateId, TrieNode};
-use crate::predicates::{Lookup, PatternSets, Patterns, Posting, ProbeKind, constant_key, flags};
+use crate::predicates::{PatternSets, Patterns, Posting, ProbeKind, constant_key, flags};
 use crate::xpath::evaluate::number::to_number;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -77,9 +77,9 @@ pub(super) struct Values {
     passed: Vec<(StateId, NodeId, u64)>,
     found: Vec<u32>,
     /// Of the batch: the values of nodes that may be string constants.
-    strings: Vec<(StateId, NodeId, Lookup)>,
+    strings: Vec<(StateId, NodeId)>,
     /// The same for computed values, which lie in `computed_bytes`.
-    computed: Vec<(StateId, NodeId, Lookup, Range<usize>)>,
+    computed: Vec<(StateId, NodeId, Range<usize>)>,
     computed_bytes: Vec<u8>,
 }
 
@@ -90,33 +90,35 @@ impl Values {
         self.hits.clear();
     }
 
-    /// Begins to look up a computed value among the string constants.
+    /// Adds a computed value to the batch, if it may be a string constant.
     #[inline]
     pub(super) fn add_computed(&mut self, index: &Index<'_>, state: StateId, node: NodeId, value: &str) {
         if index.view.may_be_string(value) {
             let start = self.computed_bytes.len();
             self.computed_bytes.extend_from_slice(value.as_bytes());
-            self.computed.push((state, node, index.strings.begin(value.as_bytes()), start..start + value.len()));
+            self.computed.push((state, node, start..start + value.len()));
         }
     }
 
     /// Notes down the string constants that the computed values of the batch equal.
-    fn finish_computed(&mut self, index: &Index<'_>) {
-        for (state, node, lookup, bytes) in self.computed.drain(..) {
-            if let Some(string) = index.strings.finish(lookup, || &self.computed_bytes[bytes.clone()]) {
-                self.passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
-            }
-        }
+    fn find_computed(&mut self, index: &Index<'_>) {
+        index.strings.find_all(
+            &self.computed,
+            |(_, _, bytes)| &self.computed_bytes[bytes.clone()],
+            |(state, node, _), string| self.passed.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
+        );
+        self.computed.clear();
         self.computed_bytes.clear();
     }
 
     /// Notes down the string constants that the values of the batch's nodes equal.
-    fn finish_strings(&mut self, index: &Index<'_>, document: &Document) {
-        for (state, node, lookup) in self.strings.drain(..) {
-            if let Some(string) = index.strings.finish(lookup, || document.string_value(node).as_bytes()) {
-                self.passed.push((state, node, constant_key(ProbeKind::StringEqual, string)));
-            }
-        }
+    fn find_strings(&mut self, index: &Index<'_>, document: &Document) {
+        index.strings.find_all(
+            &self.strings,
+            |(_, node)| document.string_value(*node).as_bytes(),
+            |(state, node), string| self.passed.push((*state, *node, constant_key(ProbeKind::StringEqual, string))),
+        );
+        self.strings.clear();
     }
 
     /// Notes down the constants that a value starts with, and, with `substrings`, those that it contains.
@@ -148,7 +150,7 @@ impl Walker {
             let kinds = self.paths.attached(*state).flags;
             let value = document.string_value(*node);
             if kinds & flags::STRING_EQUAL != 0 && index.view.may_be_string(value) {
-                self.values.strings.push((*state, *node, index.strings.begin(value.as_bytes())));
+                self.values.strings.push((*state, *node));
             }
             if kinds & flags::PROBES & !flags::STRING_EQUAL != 0 {
                 let last = Some(document.node(*node).last);
@@ -158,8 +160,8 @@ impl Walker {
         }
         self.probes = probes;
         self.probes.clear();
-        self.values.finish_computed(index);
-        self.values.finish_strings(index, document);
+        self.values.find_computed(index);
+        self.values.find_strings(index, document);
         self.hit_passed(index);
     }
 
@@ -167,7 +169,7 @@ impl Walker {
     #[inline]
     pub(super) fn hit_if_many(&mut self, index: &Index<'_>) {
         if self.values.computed.len() >= PROBE_BATCH {
-            self.values.finish_computed(index);
+            self.values.find_computed(index);
         }
         if self.values.passed.len() >= PASSED_AT_ONCE {
             self.hit_passed(index);

@@ -8,7 +8,7 @@ use super::Strings;
 /// No entry.
 const NONE: u32 = u32::MAX;
 /// Constants for each word of the filter, at most. A larger filter costs more in cache misses than it saves.
-const CONSTANTS_OF_A_BUCKET: usize = 4;
+const CONSTANTS_OF_A_BUCKET: usize = 3;
 const MIN_BUCKETS: usize = 8;
 /// Bytes of a constant that its entry holds.
 const HEAD: usize = 8;
@@ -47,18 +47,8 @@ fn place(gram: &[u8], buckets: usize) -> (usize, u64) {
         _ => u32::from(gram[0]),
     };
     let hash = u64::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    ((hash >> 32) as usize & (buckets - 1), BIT_PAIRS[(hash >> 56) as usize])
+    ((hash >> 24) as usize & (buckets - 1), 1 << (hash >> 58) | 1 << (hash >> 52 & 63))
 }
-
-/// Words with two bits. Reading one is quicker than shifting twice.
-static BIT_PAIRS: [u64; 256] = {
-    let (mut pairs, mut at) = ([0; 256], 0);
-    while at < pairs.len() {
-        pairs[at] = 1 << (at % 64) | 1 << ((at + [1, 7, 18, 29][at / 64]) % 64);
-        at += 1;
-    }
-    pairs
-};
 
 /// Constants that are not empty, by their grams.
 #[derive(Debug)]

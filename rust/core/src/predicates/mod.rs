@@ -12,7 +12,7 @@ mod strings;
 
 pub use pattern_sets::PatternSets;
 pub use patterns::Patterns;
-pub use strings::{Lookup, StringPool, Strings, hash_slots};
+pub use strings::{StringPool, Strings, hash_slots};
 
 use crate::paths::TrieNode;
 use crate::xpath::ast::CompareOp;

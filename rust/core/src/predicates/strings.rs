@@ -4,6 +4,8 @@ use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64;
 
 const EMPTY: u32 = u32::MAX;
+/// Strings that are looked up together; at most 256.
+const BATCH: usize = 64;
 
 /// Strings under construction.
 #[derive(Debug)]
@@ -112,15 +114,6 @@ fn tag(hash: u64, mask: usize) -> u32 {
     (hash >> u32::BITS) as u32 & !(mask as u32)
 }
 
-/// The first step of looking up a string: its hash, and the content of the slot where it would be.
-///
-/// That slot is seldom in the processor's caches. Whoever begins many look-ups before ending any waits for them at once.
-#[derive(Clone, Copy, Debug)]
-pub struct Lookup {
-    hash: u64,
-    slot: u32,
-}
-
 /// Flat strings, borrowed.
 #[derive(Clone, Copy, Debug)]
 pub struct Strings<'a> {
@@ -161,34 +154,80 @@ impl<'a> Strings<'a> {
     /// The number of a string.
     #[inline]
     pub fn find(&self, text: &str) -> Option<u32> {
-        self.finish(self.begin(text.as_bytes()), || text.as_bytes())
+        self.find_hashed(text.as_bytes(), xxh3_64(text.as_bytes()))
     }
 
-    /// Begins to look up a string.
     #[inline]
-    pub fn begin(&self, text: &[u8]) -> Lookup {
-        let hash = xxh3_64(text);
-        Lookup {
-            hash,
-            slot: self.slots.get(hash as usize & self.slots.len().wrapping_sub(1)).copied().unwrap_or(EMPTY),
-        }
+    fn find_hashed(&self, text: &[u8], hash: u64) -> Option<u32> {
+        self.tagged(hash).find(|number| self.bytes_of(*number) == text)
     }
 
-    /// The number of the string whose look-up has begun; `text` gives that string again.
+    /// The numbers of the strings that may have a hash.
     #[inline]
-    pub fn finish<'t>(&self, Lookup { hash, mut slot }: Lookup, text: impl Fn() -> &'t [u8]) -> Option<u32> {
-        let mask = self.slots.len().wrapping_sub(1);
+    fn tagged(&self, hash: u64) -> impl Iterator<Item = u32> {
+        let (slots, mask) = (self.slots, self.slots.len().wrapping_sub(1));
         // Bounded, so that not even a damaged table without an empty slot loops for ever.
-        for step in 1..=self.slots.len() {
-            if slot == EMPTY {
-                break;
+        let probed = (0..slots.len()).map(move |step| slots[(hash as usize).wrapping_add(step) & mask]);
+        let numbers = probed.take_while(|slot| *slot != EMPTY).map(move |slot| slot ^ tag(hash, mask));
+        numbers.filter(move |number| *number as usize <= mask)
+    }
+
+    /// Calls `found` with each item whose text is one of the strings, and the number of that string.
+    ///
+    /// Each table is read for many items before the next table: where it is not in the caches, the processor then waits
+    /// for many lines at once.
+    #[inline]
+    pub fn find_all<'t, T>(&self, items: &[T], text: impl Fn(&T) -> &'t [u8], mut found: impl FnMut(&T, u32)) {
+        let Some(mask) = self.slots.len().checked_sub(1) else { return };
+        for items in items.chunks(BATCH) {
+            let (mut hashes, mut numbers, mut starts) = ([0; BATCH], [0; BATCH], [0; BATCH]);
+            for (hash, item) in hashes.iter_mut().zip(items) {
+                *hash = xxh3_64(text(item));
             }
-            let number = slot ^ tag(hash, mask);
-            if number as usize <= mask && self.bytes_of(number) == text() {
-                return Some(number);
+            // The items that may be found: first those whose slot is taken, then those whose tag is there.
+            let (mut open, mut taken, mut tagged) = ([0u8; BATCH], 0, 0);
+            for (at, hash) in hashes[..items.len()].iter().enumerate() {
+                open[taken] = at as u8;
+                taken += usize::from(self.slots[*hash as usize & mask] != EMPTY);
             }
-            slot = self.slots[(hash as usize).wrapping_add(step) & mask];
+            for next in 0..taken {
+                if let Some(number) = self.tagged(hashes[usize::from(open[next])]).next() {
+                    (open[tagged], numbers[tagged]) = (open[next], number);
+                    tagged += 1;
+                }
+            }
+            for (start, number) in starts.iter_mut().zip(&numbers[..tagged]) {
+                *start = self.offsets[*number as usize];
+            }
+            for ((at, number), start) in open[..tagged].iter().zip(numbers).zip(starts) {
+                let (item, hash) = (&items[usize::from(*at)], hashes[usize::from(*at)]);
+                let is_same = self.bytes[start as usize..self.offsets[number as usize + 1] as usize] == *text(item);
+                if let Some(number) = if is_same { Some(number) } else { self.find_hashed(text(item), hash) } {
+                    found(item, number);
+                }
+            }
         }
-        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strings_are_found_singly_and_together() {
+        // The largest table has so few bits for tags that some are equal.
+        for count in [0, 1, 2, 3, 100, 400_000] {
+            let mut pool = StringPool::default();
+            (0..count).for_each(|number| assert_eq!(pool.intern(&(2 * number).to_string()), number));
+            let (bytes, offsets, slots) = pool.freeze();
+            let strings = Strings { bytes: &bytes, offsets: &offsets, slots: &slots };
+            let texts: Vec<String> = (0..2 * count + 1).map(|number| number.to_string()).collect();
+            let numbers: Vec<u32> = (0..2 * count + 1).collect();
+            let mut found = Vec::new();
+            strings.find_all(&numbers, |at| texts[*at as usize].as_bytes(), |at, number| found.push((*at, number)));
+            assert!(found.into_iter().eq((0..count).map(|number| (2 * number, number))));
+            assert!(texts.iter().filter_map(|text| strings.find(text)).eq(0..count));
+        }
     }
 }

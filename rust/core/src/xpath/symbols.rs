@@ -7,8 +7,8 @@ use super::alternatives::{Alternatives, link};
 use crate::document::{Document, Name, is_same};
 use foldhash::fast::FixedState;
 use hashbrown::{Equivalent, HashMap};
+use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
-use std::ops::Range;
 
 /// The number of a name test in a population's table.
 pub type Symbol = u32;
@@ -198,9 +198,7 @@ impl DocumentSymbols {
         for (number, name) in names.iter().enumerate() {
             if let Some(known) = cache.names.get(&name.address()) {
                 self.expanded.push(known.expanded);
-                if !known.others.is_empty() {
-                    self.others.extend_from_slice(&cache.others[known.others.clone()]);
-                }
+                known.others.iter().for_each(|symbol| self.others.push(*symbol));
                 self.ends.push(self.others.len() as u32);
             } else {
                 self.extend(std::slice::from_ref(name), table);
@@ -283,7 +281,6 @@ const CACHED_NAME_BYTES: usize = 128;
 #[derive(Debug, Default)]
 pub struct SymbolCache {
     names: HashMap<usize, CachedName, FixedState>,
-    others: Vec<Symbol>,
     bytes: usize,
 }
 
@@ -292,7 +289,7 @@ struct CachedName {
     /// Keeps the address from being given to another name.
     _name: Name,
     expanded: Symbol,
-    others: Range<usize>,
+    others: SmallVec<[Symbol; 2]>,
 }
 
 impl SymbolCache {
@@ -307,10 +304,7 @@ impl SymbolCache {
             *self = SymbolCache::default();
         }
         self.bytes += CACHED_NAME_BYTES + name.prefix.len() + name.local.len() + name.uri.len() + size_of_val(others);
-        let start = self.others.len();
-        self.others.extend_from_slice(others);
-        self.names
-            .insert(name.address(), CachedName { _name: name.clone(), expanded, others: start..self.others.len() });
+        self.names.insert(name.address(), CachedName { _name: name.clone(), expanded, others: others.into() });
     }
 }
 
