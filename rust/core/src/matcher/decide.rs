@@ -76,7 +76,7 @@ pub(super) fn leads_to(index: &Index<'_>, walker: &Walker, row: u32) -> bool {
         let guard = predicates.guard(run);
         let (test, _) = Test::new(run, predicates, view);
         test.passes(&walker.hit)
-            && !matches!(Passage::behind(run, guard, predicates.list(guard.list), walker), Passage::Closed)
+            && !matches!(Passage::behind(run, guard, &predicates.list(guard.list), walker), Passage::Closed)
     };
     walker.found.satisfied.iter().any(|subscriptions| subscriptions.contains(&subscription))
         || predicates.waiting(walker.computing.unknown()).any(|run| run.rows().contains(&row))
@@ -99,7 +99,7 @@ enum Passage {
 impl Passage {
     /// Where the first guards have said nothing against it.
     #[inline]
-    fn behind(run: &RowRun, guard: &Guard, list: GuardList<'_>, walker: &Walker) -> Passage {
+    fn behind(run: &RowRun, guard: &Guard, list: &GuardList<'_>, walker: &Walker) -> Passage {
         let open = if run.is_decided() { Passage::Decided } else { Passage::Open };
         if !list.guards.iter().all(|posting| walker.hit.contains(*posting)) {
             return Passage::Closed;
@@ -148,11 +148,21 @@ impl Kept {
 }
 
 /// A candidate that its [`Pair`] decides.
+#[derive(Clone, Copy)]
 struct Paired {
     candidate: Candidate,
     guard: Posting,
     pair: Pair,
     subscription: u32,
+}
+
+/// Candidates that are not decided by what is asked first. They wait, so that little else is read while tests are.
+///
+/// Most documents have few, and then allocate nothing: each allocation brings other memory into the processor's caches.
+#[derive(Default)]
+struct Waiting<'a> {
+    pairs: SmallVec<[Paired; 16]>,
+    others: SmallVec<[(Posting, &'a RowRun); 32]>,
 }
 
 /// What came out.
@@ -181,9 +191,6 @@ pub(super) struct Decider<'a> {
     pending: Vec<(u32, u32)>,
     batch: Vec<(Signature, u32)>,
     constants: Vec<ConstantRef<'a>>,
-    /// Candidates that are not decided by what is asked first. They wait, so that little else is read while tests are.
-    pairs: Vec<Paired>,
-    others: Vec<(Posting, &'a RowRun)>,
     /// Where one subscription of each target is enough: which targets are still open.
     tally: Option<Tally<'a>>,
     out: Decisions,
@@ -214,8 +221,6 @@ impl<'a> Decider<'a> {
             pending: Vec::new(),
             batch: Vec::new(),
             constants: Vec::new(),
-            pairs: Vec::new(),
-            others: Vec::new(),
             tally: None,
             out: Decisions { satisfied, ..Decisions::default() },
         }
@@ -247,6 +252,7 @@ impl<'a> Decider<'a> {
         self.kept.rows_seen.reserve(view.row_count() as usize);
         self.out.rows.candidates += walker.found.rows;
         self.out.rows.decided += walker.found.rows;
+        let mut waiting = Waiting::default();
         // Neighbours in a range list are mostly neighbouring rows, whose subscriptions are looked up once.
         let mut settled = 0..0;
         for run in without_posting(&predicates, walker) {
@@ -263,16 +269,18 @@ impl<'a> Decider<'a> {
             } else if test.decides(&walker.repeated) && self.is_sure {
                 self.decided(test.subscription);
             } else {
-                self.others.push((NO_POSTING, run));
+                waiting.others.push((NO_POSTING, run));
             }
         }
         self.settle(settled);
         for (tests, candidates) in walker.candidates() {
             for (tests, candidates) in tests.chunks(DECIDE_BATCH).zip(candidates.chunks(DECIDE_BATCH)) {
-                self.decide_runs(tests, candidates);
+                self.decide_runs(tests, candidates, &mut waiting);
             }
         }
-        self.decide_others();
+        if waiting.others.len() + waiting.pairs.len() > 0 {
+            self.decide_others(&waiting);
+        }
         self.judge_deferred();
         self.verify_waiting();
         self.kept.rows_seen.clear();
@@ -308,7 +316,7 @@ impl<'a> Decider<'a> {
 
     /// Decides some runs, at most [`DECIDE_BATCH`]. What their first guards say can not be predicted, so they are sorted
     /// by it without branches.
-    fn decide_runs(&mut self, tests: &[Test], candidates: &[Candidate]) {
+    fn decide_runs(&mut self, tests: &[Test], candidates: &[Candidate], waiting: &mut Waiting<'a>) {
         let (mut decided, mut others) = ([0u8; DECIDE_BATCH], [0u8; DECIDE_BATCH]);
         let (mut decided_count, mut other_count) = (0, 0);
         for (at, test) in tests.iter().enumerate() {
@@ -336,9 +344,9 @@ impl<'a> Decider<'a> {
                 Some(pair) => {
                     let guard = test.first_guard();
                     self.kept.wanted_lists.want_all([candidate.access, guard]);
-                    self.pairs.push(Paired { candidate, guard, pair, subscription: test.subscription });
+                    waiting.pairs.push(Paired { candidate, guard, pair, subscription: test.subscription });
                 }
-                None => self.others.push((candidate.access, &runs[candidate.run as usize])),
+                None => waiting.others.push((candidate.access, &runs[candidate.run as usize])),
             }
         }
     }
@@ -362,27 +370,32 @@ impl<'a> Decider<'a> {
     }
 
     /// Decides the runs that what is asked first does not decide.
-    fn decide_others(&mut self) {
-        let (others, pairs) = (std::mem::take(&mut self.others), std::mem::take(&mut self.pairs));
+    fn decide_others(&mut self, Waiting { pairs, others }: &Waiting<'a>) {
         let predicates = self.predicates;
-        // One part of all of them before the next part of any, as in `verify_pending`.
-        let guards: Vec<_> = others.iter().map(|(_, run)| predicates.guard(run)).collect();
-        let lists: Vec<_> = guards.iter().map(|guard| predicates.list(guard.list)).collect();
-        let mut joined = Vec::new();
-        for (((access, run), guard), list) in others.into_iter().zip(guards).zip(lists) {
-            match Passage::behind(run, guard, list, self.walker) {
-                Passage::Joined { unique } => {
-                    let operands = Operands { access, guard, list, unique };
-                    self.kept.wanted_lists.want_all(operands.wanted());
-                    joined.push((run, operands));
+        let mut joined = SmallVec::<[(&RowRun, Operands<'_>); 24]>::new();
+        let mut guards = SmallVec::<[&Guard; DECIDE_BATCH]>::new();
+        let mut lists = SmallVec::<[GuardList<'_>; DECIDE_BATCH]>::new();
+        for others in others.chunks(DECIDE_BATCH) {
+            // One part of all of them before the next part of any, as in `verify_pending`.
+            guards.extend(others.iter().map(|(_, run)| predicates.guard(run)));
+            lists.extend(guards.iter().map(|guard| predicates.list(guard.list)));
+            for ((&(access, run), &guard), list) in others.iter().zip(&guards).zip(&lists) {
+                match Passage::behind(run, guard, list, self.walker) {
+                    Passage::Joined { unique } => {
+                        let operands = Operands { access, guard, list: *list, unique };
+                        self.kept.wanted_lists.want_all(operands.wanted());
+                        joined.push((run, operands));
+                    }
+                    passage => self.decide_run(run, passage),
                 }
-                passage => self.decide_run(run, passage),
             }
+            guards.clear();
+            lists.clear();
         }
         if pairs.len() + joined.len() > 0 {
             self.kept.wanted_lists.find(&self.walker.hit_nodes);
         }
-        for Paired { candidate, guard, pair, subscription } in pairs {
+        for &Paired { candidate, guard, pair, subscription } in pairs {
             if self.tally.is_some() && !self.matters(predicates.runs[candidate.run as usize].rows()) {
                 continue;
             }
@@ -402,15 +415,15 @@ impl<'a> Decider<'a> {
                 }
             }
         }
-        for (run, operands) in joined {
+        for (run, operands) in &joined {
             if !self.matters(run.rows()) {
                 continue;
             }
             if operands.list.checks.is_empty() {
-                let passage = self.join(&operands, &[]);
+                let passage = self.join(operands, &[]);
                 self.decide_run(run, passage);
             } else {
-                self.check(run, &operands);
+                self.check(run, operands);
             }
         }
     }
