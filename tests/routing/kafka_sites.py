@@ -154,12 +154,20 @@ class Sites:
                 thread.join()
 
     def start(
-        self, site: str, *options: str, program: str | None = None, constants: Mapping[str, object] | None = None
+        self,
+        site: str,
+        *options: str,
+        program: str | None = None,
+        fresh: bool = False,
+        constants: Mapping[str, object] | None = None,
     ) -> subprocess.Popen[bytes]:
-        """A worker as a process of its own; `program` runs instead of the command line."""
+        """A worker as a process of its own; `program` runs instead of the command line.
+
+        Only a `fresh` process, or one with Spark, imports Sardonyx itself.
+        """
         command = [sys.executable, "-c", program] if program else forking.command("route", "run", constants=constants)
         with open(self.folder / "errors", "ab") as errors:
-            process = (subprocess if "--spark" in options else forking).Popen(
+            process = (subprocess if fresh or "--spark" in options else forking).Popen(
                 [*command, str(self.files[site]), *options],
                 stdout=errors, stderr=errors, env={**FAST_JAVA, **os.environ}, start_new_session=True,
             )  # fmt: skip

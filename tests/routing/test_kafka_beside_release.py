@@ -65,7 +65,7 @@ def test_a_site_of_the_release_routes_between_new_ones(cluster, tmp_path):
 
     with sites.running("a", "b", "d") as workers:
         for is_release in (True, False, True):
-            process = sites.start("old", program=program if is_release else None)
+            process = sites.start("old", program=program if is_release else None, fresh=True)
             exchange(workers, by_link=not is_release)
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0, sites.errors()

@@ -48,6 +48,7 @@ class Popen(subprocess.Popen):
 
     def __init__(self, words: list[Any], **options: Any) -> None:
         assert words[0] == sys.executable and words[1] in ("-m", "-c"), words
+        assert "sys.path" not in words[2], "Sardonyx is imported already; use subprocess to run another release"
         self._request = {
             "arguments": [os.fspath(each) for each in words[1:]],
             "folder": os.path.abspath(options.get("cwd") or "."),
