@@ -10,10 +10,10 @@ from typing import Any
 
 import pyarrow as pa
 import pytest
-from tests.support import field_oracle
 
 from sardonyx import Broker, BrokerSettings, Document, Fields, Limits, _core, read_documents
 from sardonyx.errors import KINDS, SettingsError
+from tests.support import field_oracle
 
 
 def read(document: str, path: str, kind: str, **options: Any) -> tuple[Any, list[dict[str, Any]]]:
@@ -92,7 +92,7 @@ def test_without_fields_or_documents() -> None:
         ("date", "2026-05-04+14:00", date(2026, 5, 4)),
         ("date", "2026-05-04T00:00:00-05:00", date(2026, 5, 4)),
         ("date", "18991231", date(1899, 12, 31)),
-        ("timestamp", "2026-05-04T13:30:00.1234560+02:00", datetime(2026, 5, 4, 11, 30, 0, 123456, UTC)),
+        ("timestamp", "2026-05-04T13:30:00.123456789+02:00", datetime(2026, 5, 4, 11, 30, 0, 123456, UTC)),
         ("timestamp", "Mon, 04 May 2026 13:30:00 CEST", datetime(2026, 5, 4, 11, 30, tzinfo=UTC)),
         ("timestamp", "20260504133000", datetime(2026, 5, 4, 13, 30, tzinfo=UTC)),
         ("timestamp_ntz", "2026-05-04 13:30", datetime(2026, 5, 4, 13, 30)),
@@ -123,7 +123,6 @@ def test_values(kind: str, text: str, value: Any) -> None:
         ("date", "04/05/2026", "the day or the month may come first"),
         ("date", "2026-05-04T13:30:00Z", "has a time of day"),
         ("timestamp", "1714011200", "does not say its unit"),
-        ("timestamp", "2026-05-04T13:30:00.1234567Z", "more precise than microseconds"),
         ("timestamp", "0001-01-01T00:00:00+01:00", "years 1 to 9999"),
         ("timestamp_ntz", "2026-05-04T13:30:00Z", "has a time zone"),
     ],
@@ -159,7 +158,7 @@ def test_several_values_need_an_array() -> None:
 
 
 def test_computed_values() -> None:
-    document = "<r><a>0.1</a><a>0.2</a><t>2026-05-04T13:30:00.1234567Z</t></r>"
+    document = "<r><a>0.1</a><a>0.2</a><t>noon</t></r>"
     assert read(document, "count(//a) > 1", "boolean") == (True, [])
     assert read(document, "string(//none)", "int") == (None, [])
     assert "missing or is no number" in read(document, "//none * 2", "double")[1][0]["message"]
@@ -167,8 +166,6 @@ def test_computed_values() -> None:
     assert read(document, "sum(//a/xs:decimal(.))", "decimal(5,2)", language="xpath3") == (Decimal("0.3"), [])
     assert read(document, "tokenize('1 2')", "array<int>", language="xpath3") == ([1, 2], [])
     assert read(document, "xs:integer(//t)", "int", language="xpath3")[1][0]["kind"] == "dynamic_error"
-    cut = read(document, r"replace(//t, '(\.\d{6})\d+', '$1')", "timestamp")
-    assert cut == (datetime(2026, 5, 4, 13, 30, 0, 123456, UTC), [])
 
 
 def test_the_current_time_is_the_arrival() -> None:

@@ -1,4 +1,4 @@
-//! From text to the types of Spark's columns. A text that a type cannot hold exactly is refused, not rounded.
+//! From text to the types of Spark's columns. A text that a type cannot hold is refused; exact types never round.
 
 use crate::library::number::{parse_double, parse_float};
 use crate::timestamps::{Written, parse_written};
@@ -130,11 +130,10 @@ impl Scalar {
     }
 
     fn time(self, text: &str) -> Result<Cell, Reason> {
-        let Written { local, zone, is_cut } = parse_written(text).map_err(|error| error.to_string())?;
+        let Written { local, zone } = parse_written(text).map_err(|error| error.to_string())?;
         let time = match self {
-            Scalar::Date if is_cut || local % DAY != 0 => Err("has a time of day; use the type timestamp"),
+            Scalar::Date if local % DAY != 0 => Err("has a time of day; use the type timestamp"),
             Scalar::Date => Ok(local / DAY),
-            _ if is_cut => Err(r"is more precise than microseconds; cut it with replace(path, '(\.\d{6})\d+', '$1')"),
             Scalar::LocalTimestamp if zone.is_some() => Err("has a time zone; use the type timestamp"),
             _ => Ok(local - zone.unwrap_or(0)),
         };

@@ -56,10 +56,10 @@ pub(super) fn parse(text: &str) -> Result<i64, TimeError> {
 
 /// The same, with the zone apart.
 pub(super) fn parse_written(text: &str) -> Result<Written, TimeError> {
-    let mut reader = Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None, is_cut: false };
+    let mut reader = Reader { rest: text.as_bytes(), error: TimeError::Unknown, zone: None };
     let time = if reader.digits() >= 4 { reader.year_first() } else { reader.year_last() };
     let time = time.filter(|_| reader.rest.is_empty()).ok_or(reader.error)?;
-    Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone, is_cut: reader.is_cut })
+    Ok(Written { local: time + reader.zone.unwrap_or(0), zone: reader.zone })
 }
 
 fn midnight(date: NaiveDate) -> i64 {
@@ -74,9 +74,8 @@ struct Reader<'t> {
     rest: &'t [u8],
     /// What to report if the text is not read to its end.
     error: TimeError,
-    /// See [`Written`].
+    /// The offset from UTC, once one has been read.
     zone: Option<i64>,
-    is_cut: bool,
 }
 
 impl<'t> Reader<'t> {
@@ -193,7 +192,6 @@ impl<'t> Reader<'t> {
         if second.is_some() && self.one_of(b".,").is_some() {
             let digits = self.skip(b"0123456789");
             fraction = (!digits.is_empty()).then(|| millionths(digits))?;
-            self.is_cut = digits.iter().skip(6).any(|digit| *digit != b'0');
         }
         // A capital `H`, `M` or `S` at the end is a military time zone.
         self.unit(if has_units { &["m", "min", "s"] } else { &["h", "hrs", "Uhr"] }, false);

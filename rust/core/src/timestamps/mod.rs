@@ -73,8 +73,6 @@ pub struct Written {
     pub local: i64,
     /// The offset from UTC in microseconds, if the text has one.
     pub zone: Option<i64>,
-    /// Whether digits beyond microseconds were cut off that are not all zero.
-    pub is_cut: bool,
 }
 
 impl Written {
@@ -83,7 +81,7 @@ impl Written {
     }
 }
 
-/// Reads a calendar date with an optional time and zone.
+/// Reads a calendar date with an optional time and zone. Digits beyond microseconds are cut off.
 ///
 /// # Errors
 /// As [`parse_timestamp`], and for a count since 1970, whose unit the text does not say.
