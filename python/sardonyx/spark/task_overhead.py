@@ -1,9 +1,11 @@
-"""Avoiding about 0.3 s of CPU time that a reused Python worker spends around every task."""
+"""Avoiding CPU time that a reused Python worker spends around every task (about 0.3 s) and every batch."""
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import os
+import platform
 import re
 import sys
 from functools import cache
@@ -14,6 +16,11 @@ from pyspark import TaskContext
 __all__ = ["reduce_task_overhead"]
 
 _SPARK_ARCHIVE = re.compile(r"pyspark\.zip|py4j-.*\.zip|spark-core_.*\.jar")
+
+_M_TRIM_THRESHOLD, _M_MMAP_MAX = -1, -4
+"""Parameters of glibc's `mallopt`."""
+_KEPT_BYTES = 256 * 1024 * 1024
+"""Freed memory that a worker may keep: a few of the batches that Spark sends by default."""
 
 
 def reduce_task_overhead() -> None:
@@ -26,6 +33,7 @@ def reduce_task_overhead() -> None:
         if isinstance(importer, zipimporter) and _SPARK_ARCHIVE.fullmatch(os.path.basename(importer.archive)):
             vars(importer)["invalidate_caches"] = lambda: None
     _freeze_imports()
+    _reuse_batch_memory()
 
 
 @cache
@@ -33,3 +41,16 @@ def _freeze_imports() -> None:
     """Exempt what exists now, mostly modules, from the full garbage collection that PySpark runs after each task."""
     gc.collect()
     gc.freeze()
+
+
+@cache
+def _reuse_batch_memory() -> None:
+    """Let glibc keep the memory of one Arrow batch for the next one, unless the user has configured its allocator.
+
+    By default it returns such large blocks to the kernel, and the page faults cost more than receiving the batch.
+    """
+    tuned = ("GLIBC_TUNABLES", "MALLOC_TRIM_THRESHOLD_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_MMAP_MAX_")
+    if platform.libc_ver()[0] == "glibc" and not any(name in os.environ for name in tuned):
+        libc = ctypes.CDLL(None)
+        libc.mallopt(_M_MMAP_MAX, 0)
+        libc.mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)
