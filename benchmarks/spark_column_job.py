@@ -19,6 +19,9 @@ from pyspark.sql import functions as sf
 from sardonyx.spark import matcher, notification_rows
 from sardonyx.spark.session import local_session
 
+KEEP_JIT_THREADS = {"spark.driver.defaultJavaOptions": "-XX:-UseDynamicNumberOfCompilerThreads"}
+"""`cpu_seconds` can leave out only the compiler threads that still exist."""
+
 
 def _stat(folder: Path) -> tuple[str, list[str]]:
     name, _, fields = (folder / "stat").read_text().partition("(")[2].rpartition(")")
@@ -46,8 +49,7 @@ def cpu_seconds() -> Counter[str]:
 
 def main() -> None:
     """Serve until stdin is closed."""
-    settings = {"spark.driver.defaultJavaOptions": "-XX:-UseDynamicNumberOfCompilerThreads"}
-    spark, frames = local_session(cores=1, settings=settings), {}
+    spark, frames = local_session(cores=1, settings=KEEP_JIT_THREADS), {}
     for folder, batch_bytes in map(json.loads, sys.stdin):
         spark.conf.set("spark.sql.execution.arrow.maxBytesPerBatch", batch_bytes)
         if folder in frames:

@@ -1,4 +1,4 @@
-"""The typed fields of real documents as lxml and Python's own types read them, and these documents in other encodings."""
+"""The typed fields of real documents as lxml and Python read them, and these documents in other encodings."""
 
 import gzip
 from collections.abc import Callable
