@@ -32,13 +32,16 @@ def reduce_task_overhead() -> None:
     for importer in list(sys.path_importer_cache.values()):
         if isinstance(importer, zipimporter) and _SPARK_ARCHIVE.fullmatch(os.path.basename(importer.archive)):
             vars(importer)["invalidate_caches"] = lambda: None
-    _freeze_imports()
+    _freeze_imports(len(sys.modules))
     _reuse_batch_memory()
 
 
 @cache
-def _freeze_imports() -> None:
-    """Exempt what exists now, mostly modules, from the full garbage collection that PySpark runs after each task."""
+def _freeze_imports(_modules: int) -> None:
+    """Exempt what exists now, mostly modules, from the full garbage collection that PySpark runs after each task.
+
+    The number of modules makes it run again after a task has imported more.
+    """
     gc.collect()
     gc.freeze()
 
