@@ -73,11 +73,11 @@ class NotificationIds:
 
     def make_array(self, document_ids: pa.Array, subscription_ids: pa.Array, streams: pa.Array) -> pa.Array:
         """`make` for string arrays of equal length."""
-        plain = pa.array(_core.notification_ids(document_ids, subscription_ids))
+        plain = _core.notification_ids(document_ids, subscription_ids)
         if self.rule != "with_stream":
             return plain
         streams = pc.fill_null(streams.cast(pa.string()), "")
-        return pc.if_else(pc.equal(streams, ""), plain, pa.array(_core.notification_ids(streams, plain)))
+        return pc.if_else(pc.equal(streams, ""), plain, _core.notification_ids(streams, plain))
 
     def of_stored(self, stored: str | None, document_id: str, subscription_id: str, stream: str | None) -> str:
         """The id of a row of the log, whose own is null, a join's, or made by either rule."""

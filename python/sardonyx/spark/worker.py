@@ -20,13 +20,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.spark.schemas import arrow_type
 from sardonyx.spark.task_overhead import reduce_task_overhead
 
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
-__all__ = ["OUTPUT_BYTES", "IndexReference", "row_bytes", "spans", "structs"]
+__all__ = ["OUTPUT_BYTES", "IndexReference", "as_type", "row_bytes", "spans", "structs"]
 
 CACHED_GENERATIONS = 3
 """Indexes kept by one worker. A site uses three in every batch."""
@@ -118,13 +117,16 @@ def row_bytes(rows: pa.RecordBatch, text: str) -> pa.Array:
     return weights
 
 
-def structs(rows: pa.RecordBatch, kind: Any) -> pa.StructArray:
-    """Rows as structs of a Spark type; columns that they lack are null."""
-    fields = list(arrow_type(kind))
+def structs(rows: pa.RecordBatch, kind: pa.StructType) -> pa.StructArray:
+    """Rows as structs of a type; columns that they lack are null."""
+    fields, columns = list(kind), dict(zip(rows.schema.names, rows.columns, strict=True))
     arrays = [
-        rows.column(field.name).cast(field.type)
-        if field.name in rows.schema.names
-        else pa.nulls(rows.num_rows, field.type)
+        as_type(columns[field.name], field.type) if field.name in columns else pa.nulls(rows.num_rows, field.type)
         for field in fields
     ]
     return pa.StructArray.from_arrays(arrays, fields=fields)
+
+
+def as_type(array: pa.Array, kind: pa.DataType) -> pa.Array:
+    """`array.cast(kind)`, which is slow even where there is nothing to do."""
+    return array if array.type == kind else array.cast(kind)

@@ -17,9 +17,10 @@ from sardonyx import _core
 from sardonyx.errors import SettingsError
 from sardonyx.fields import Fields
 from sardonyx.notification_ids import NotificationIds
+from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
-from sardonyx.spark.schemas import FIELD_ERRORS, MATCHES, WITNESSES, arrow_type, matches_type
-from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, row_bytes, spans, structs
+from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type
+from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 
 __all__ = ["ColumnTask", "MatchTask", "WitnessTask", "WrappedTask", "notification_columns"]
 
@@ -30,7 +31,7 @@ times, and each subscription has its own copy of a shared result."""
 MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 """The same whatever the limits: Arrow strings and Spark rows end at 2 GiB."""
 
-_MATCHES = arrow_type(MATCHES)
+_MATCHES, _WITNESSES = arrow_type(MATCHES), arrow_type(WITNESSES)
 _ARGUMENTS = ("payload", "document_id", "stream")
 
 
@@ -94,14 +95,14 @@ class MatchTask:
             if reader is None:
                 return matches, errors
             values, field_errors = others[-2:]
-            records = {"document": _numbers(documents), "fields": values.to_struct_array().cast(members[-2].type)}
+            records = {"document": nested.row_numbers(len(values)), "fields": structs(values, members[-2].type)}
             return matches, errors, pa.record_batch(records), field_errors
 
         budget = min(max(ROW_RESULT_BYTES, int(self.index.limits["output_bytes"])), MAX_ROW_RESULT_BYTES)
         given = map(partial(_arguments, now_us=time.time_ns() // 1000), columns)
         portions = answers(given, (*_ARGUMENTS, "arrival"), self.index, ask, self.output_bytes)
         for part, matches, errors, *of_fields in portions:
-            added, start = _field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0
+            added, start = nested.field_members(part.num_rows, errors, *of_fields) if of_fields else (), 0
             for values in self._values(part, *_within_budget(matches, errors, budget)):
                 own = [member.slice(start, len(values)) for member in added]
                 yield pa.StructArray.from_arrays([*values.flatten(), *own], fields=members) if own else values
@@ -111,19 +112,19 @@ class MatchTask:
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
-        starts = _starts(documents.num_rows, matches)
+        starts = nested.starts(documents.num_rows, matches)
         if "result" in matches.schema.names:
             ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
         else:
             ends = starts * ROW_BYTES
-        whole, undecided = _faults(documents.num_rows, errors)
+        whole, undecided = nested.faults(documents.num_rows, errors)
         for first, last in spans(ends, self.output_bytes):
             within = matches.slice(starts[first], starts[last] - starts[first])
             columns = notification_columns(documents, within, self.ids)
             if "result" in columns:
                 columns["result"] = columns["result"].dictionary_decode()
-            rows = pa.record_batch(columns)
-            notifications = _lists(starts[first : last + 1] - starts[first], rows, MATCHES["notifications"].dataType)
+            rows, offsets = pa.record_batch(columns), starts[first : last + 1] - starts[first]
+            notifications = nested.lists(offsets, rows, _MATCHES["notifications"].type)
             parts = [notifications, whole.slice(first, last - first), undecided.slice(first, last - first)]
             yield pa.StructArray.from_arrays(parts, fields=list(_MATCHES))
 
@@ -147,10 +148,10 @@ class WitnessTask:
     def __call__(self, columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[pa.Array]:
         """Take all documents of one task apart."""
         for part, witnesses, errors in self.portions(columns):
-            places = pc.index_in(_numbers(part), value_set=witnesses.column("document").cast(pa.int64()))
+            places = pc.index_in(nested.row_numbers(len(part)), value_set=witnesses.column("document").cast(pa.int32()))
             parts = [witnesses.column(name).take(places) for name in ("timestamp_us", "witnesses")]
-            parts.append(_lists(_starts(part.num_rows, errors), errors, WITNESSES["errors"].dataType))
-            fields = list(arrow_type(WITNESSES))
+            parts.append(nested.lists(nested.starts(part.num_rows, errors), errors, _WITNESSES["errors"].type))
+            fields = list(_WITNESSES)
             cast = [array.cast(each.type) for array, each in zip(parts, fields, strict=True)]
             yield pa.StructArray.from_arrays(cast, fields=fields)
 
@@ -185,17 +186,20 @@ def notification_columns(
     """Of each match `subscription_id`, `notification_id` and, with transformations, `result` (dictionary-encoded)."""
     columns = {name: matches.column(name) for name in matches.schema.names[1:]}
     subscriptions = columns["subscription_id"] = columns["subscription_id"].dictionary_decode()
-    document_ids, streams = documents.column("document_id"), documents.column("stream").dictionary_encode()
-    if ids.warns and len(streams.dictionary):
+    document_ids, streams = documents.column("document_id"), documents.column("stream")
+    has_streams = streams.null_count < len(streams)
+    if ids.warns and has_streams:
         rows = matches.column("document").unique()
         ids.observe(zip(document_ids.take(rows).to_pylist(), streams.take(rows).to_pylist(), strict=True))
+    streams = streams.dictionary_encode() if has_streams else streams
     # In slices, because each match takes a copy of its document's id, which can be long.
     step = max(1, OUTPUT_BYTES // (pc.max(pc.binary_length(document_ids)).as_py() or 1))
     hashes = []
     for start in range(0, max(1, matches.num_rows), step):
         rows = matches.column("document").slice(start, step)
-        names = document_ids.take(rows).cast(pa.string())
-        hashes.append(ids.make_array(names, subscriptions.slice(start, step), streams.take(rows)))
+        names = as_type(document_ids.take(rows), pa.string())
+        own_streams = streams.take(rows) if has_streams else pa.nulls(len(rows))
+        hashes.append(ids.make_array(names, subscriptions.slice(start, step), own_streams))
     columns["notification_id"] = hashes[0] if len(hashes) == 1 else pa.concat_arrays(hashes)
     return columns
 
@@ -210,7 +214,7 @@ def _arguments(given: tuple[pa.Array, ...], now_us: int) -> tuple[pa.Array, ...]
     for name, text in zip(_ARGUMENTS[1:], texts, strict=False):
         if text.type not in (pa.string(), pa.large_string(), pa.null()) and not pa.types.is_integer(text.type):
             raise SettingsError(f"{name} is a column of {text.type}; cast it to string")
-    texts = [text if pa.types.is_large_string(text.type) else text.cast(pa.string()) for text in texts]
+    texts = [text if pa.types.is_large_string(text.type) else as_type(text, pa.string()) for text in texts]
     arrivals = _microseconds(given[3]) if len(given) == 4 else pa.nulls(len(payload), pa.int64())
     arrivals = arrivals.fill_null(now_us) if arrivals.null_count else arrivals
     return (*(payload, *texts, pa.nulls(len(payload), pa.string()))[:3], arrivals)
@@ -221,7 +225,7 @@ def _microseconds(moments: pa.Array) -> pa.Array:
         return moments.cast(pa.timestamp("us", "UTC")).cast(pa.int64())
     if moments.type != pa.int64() and moments.null_count < len(moments):
         raise SettingsError(f"arrival is a column of {moments.type}; give unix_micros() of a timestamp")
-    return moments.cast(pa.int64())
+    return as_type(moments, pa.int64())
 
 
 def _within_budget(
@@ -251,41 +255,3 @@ def _within_budget(
         "message": pa.repeat(message, dropped.num_rows),
     }
     return matches.filter(~excess), with_errors(errors, pa.record_batch(letters))
-
-
-def _field_members(
-    documents: int, errors: pa.RecordBatch, records: pa.RecordBatch, field_errors: pa.RecordBatch
-) -> tuple[pa.Array, pa.Array]:
-    """`fields` and `field_errors` of each document. `fields` is null if the document has an `error`."""
-    values = records.column("fields")
-    if errors.num_rows:
-        places = np.full(documents, -1)
-        places[records.column("document").to_numpy()] = np.arange(records.num_rows)
-        places[errors.column("document").filter(errors.column("subscription_id").is_null()).to_numpy()] = -1
-        values = values.take(pa.array(places, mask=places < 0))
-    return values, _lists(_starts(documents, field_errors), field_errors, FIELD_ERRORS)
-
-
-def _faults(documents: int, errors: pa.RecordBatch) -> tuple[pa.Array, pa.Array]:
-    """`error` and `undecided` of each document."""
-    if not errors.num_rows:
-        offsets, none = pa.array(np.zeros(documents + 1, np.int32)), pa.nulls(0, _MATCHES["undecided"].type.value_type)
-        return pa.nulls(documents, _MATCHES["error"].type), pa.ListArray.from_arrays(offsets, none)
-    of_pairs = pc.is_valid(errors.column("subscription_id"))
-    whole, pairs = errors.filter(pc.invert(of_pairs)), errors.filter(of_pairs)
-    places = pc.index_in(pa.array(np.arange(documents)), value_set=whole.column("document").cast(pa.int64()))
-    error = structs(whole, MATCHES["error"].dataType).take(places)
-    return error, _lists(_starts(documents, pairs), pairs, MATCHES["undecided"].dataType)
-
-
-def _starts(documents: int, rows: pa.RecordBatch) -> Any:
-    """Where the rows of each document start; they are in the order of documents."""
-    return np.searchsorted(rows.column("document").to_numpy(), np.arange(documents + 1))
-
-
-def _lists(starts: Any, rows: pa.RecordBatch, kind: Any) -> pa.Array:
-    return pa.ListArray.from_arrays(pa.array(starts, pa.int32()), structs(rows, kind.elementType))
-
-
-def _numbers(documents: pa.RecordBatch) -> pa.Array:
-    return pa.array(np.arange(documents.num_rows))

@@ -49,6 +49,6 @@ def _grouped(rows: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
     weights = row_bytes(rows, "result").to_numpy()[order[starts]] + ROW_BYTES * np.diff(bounds)
     for first, last in spans(np.concatenate([[0], np.cumsum(weights)]), OUTPUT_BYTES):
         results = rows["result"].take(order[starts[first:last]]).dictionary_decode().cast(pa.string())
-        others = structs(rows.take(order[bounds[first] : bounds[last]]), _OTHERS)
+        others = structs(rows.take(order[bounds[first] : bounds[last]]), arrow_type(_OTHERS))
         offsets = pa.array(bounds[first : last + 1] - bounds[first], pa.int32())
         yield pa.record_batch({"result": results, "rows": pa.ListArray.from_arrays(offsets, others)})

@@ -13,7 +13,7 @@ from sardonyx.joins.session import sharing
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import notification_columns
 from sardonyx.spark.joins.frames import ROWS
-from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.schemas import REASON, arrow_type
 from sardonyx.spark.worker import structs
 
 __all__ = ["error_rows", "joined_rows"]
@@ -60,7 +60,7 @@ def _matched(
 
 def error_rows(document_ids: pa.Array, errors: pa.RecordBatch) -> pa.RecordBatch:
     """Errors whose column `document` indexes `document_ids`."""
-    reasons = structs(errors, JOINED["error"].dataType)
+    reasons = structs(errors, arrow_type(REASON))
     return _rows(errors, document_id=document_ids.take(errors.column("document")), error=reasons)
 
 
