@@ -1,6 +1,6 @@
 """The broker: subscriptions in memory, and the documents that are matched against them.
 
-The core does the work. This module checks arguments, hands batches over, and turns refusals into dead letters.
+The core does the work. This module checks arguments and hands documents over; `registering` does so for subscriptions.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from warnings import warn
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from sardonyx import _core, compat
+from sardonyx import _core, compat, registering
 from sardonyx.compat.members import OldBroker
 from sardonyx.compat.settings import old_schema
 from sardonyx.errors import (
@@ -28,13 +28,12 @@ from sardonyx.errors import (
     SettingsError,
     SubscriptionError,
     UnknownSubscriptionError,
-    from_core,
 )
 from sardonyx.explanation import Explanation
 from sardonyx.fields import Fields, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
-from sardonyx.joins.restarts import RESTARTED, dropped_state_warnings, join_rows, restart_warnings, restarted
+from sardonyx.joins.restarts import dropped_state_warnings
 from sardonyx.joins.session import JoinSession, dated, sharing
 from sardonyx.model import (
     DeadLetter,
@@ -46,9 +45,7 @@ from sardonyx.model import (
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, MatcherName
-from sardonyx.subscriptions import tabular, typography, unreadable
-from sardonyx.subscriptions.cautions import Cautions, caution
-from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions import unreadable
 from sardonyx.subscriptions.saved import require_index, split_sources
 from sardonyx.subscriptions.sources import batches_of
 from sardonyx.subscriptions.tabular import Defaults
@@ -60,10 +57,6 @@ __all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 _PUBLISH_DOCUMENTS = 1024
 """How many documents `publish_many` gathers at a time; enough to keep all threads at work, little to hold."""
 _NO_MATCH = PublishReport((), (), 1)
-_MANY_TRIED_ALWAYS = 100
-"""Fewer queries that every document is tried on are not worth a warning."""
-_NEVER_MATCHING_TOLD = 100
-"""Of so many filters that can never match `register_many` says why; of the others how many they are."""
 
 
 def _processors() -> int:
@@ -260,22 +253,8 @@ class Broker(OldBroker):
             raise TypeError("register(subscription_id, query): the query is missing")
         else:
             raise TypeError(f"{type(subscription).__name__} cannot be registered; a Subscription is needed")
-        # Not as a table of one row: that would take longer than all the rest.
-        row = tabular.row_of(tabular.check(subscription))
-        restarts = self._has_joined and restarted(self._index, [row])
-        # In one call: each return from the core takes the GIL from threads that match.
-        found: list[tuple[bool, str]] = []
-        refused = self._index.register_one(**row, warnings=found)
-        if refused is not None:
-            details = {**refused, "subscription_id": subscription.subscription_id}
-            raise typography.add_hint(from_core(refused["kind"], details), subscription.query)
-        if restarts:
-            warn(caution(subscription.subscription_id, RESTARTED), stacklevel=2)
-        if cause := typography.warning(subscription.query, subscription.language):
-            warn(tabular.may_miss(subscription.subscription_id, cause), stacklevel=2)
-        for never_matches, reason in found:
-            describe = tabular.never_matching if never_matches else caution
-            warn(describe(subscription.subscription_id, reason), stacklevel=2)
+        for warning in registering.register_one(self._index, subscription, self._has_joined):
+            warn(warning, stacklevel=2)
 
     def register_many(
         self,
@@ -302,55 +281,8 @@ class Broker(OldBroker):
         >>> report.registered, [letter.subscription_id for letter in report.refused]
         (2, ['2'])
         """
-        started = time.perf_counter()
-        registered = 0
-        rejected: list[DeadLetter] = []
-        warnings: list[str] = []
-        handled = hopeless = 0
-        cautions = Cautions()
-        parts: list[Registered] = []
-        size, generation, always = len(self), self.generation, self._index.always_candidates
-        for batch in batches_of(subscriptions, defaults, self._settings.register_rows):
-            warnings.extend(batch.warnings)
-            letters = list(batch.refused)
-            refused = []
-            if batch.table.num_rows:
-                restarts = restarted(self._index, join_rows(batch.table)) if self._has_joined else []
-                refused = self._index.register(batch.table, stored)
-                warnings += restart_warnings(set(restarts).difference(name for _row, name, _fields in refused))
-            if accepted := batch.table.num_rows - len(refused):
-                ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
-                parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
-                registered += accepted
-                warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
-                never = self._index.never_matching(ids)
-                cautions.add(self._index, ids, parts[-1].refused.union(row for row, _ in never), batch.locate)
-                for row, reason in never:
-                    if row not in parts[-1].refused:
-                        hopeless += 1
-                        if hopeless <= _NEVER_MATCHING_TOLD:
-                            place = None if batch.locate is None else batch.locate(row)
-                            warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
-            for row, name, fields in refused:
-                error = from_core(fields["kind"], {**fields, "subscription_id": name})
-                letters.append(tabular.rejection(batch, row, error))
-            rejected.extend(letters)
-            handled += batch.table.num_rows + len(batch.refused)
-            if on_progress is not None:
-                on_progress(handled)
-        # Looking for repeated ids would add a tenth to the time. There are none where the population grew by all that
-        # was accepted and nobody else changed it meanwhile: then there is one new generation for each batch.
-        if len(self) - size != registered or self.generation - generation != len(parts):
-            repeated = replaced(parts)
-            registered -= len(repeated)
-            rejected.extend(repeated)
-        if hopeless > _NEVER_MATCHING_TOLD:
-            warnings.append(f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match")
-        warnings += cautions.warnings()
-        if (more := self._index.always_candidates - always) > _MANY_TRIED_ALWAYS:
-            warnings.append(f"{more:,} queries have no indexable condition: each is evaluated on every document")
-        duration = timedelta(seconds=time.perf_counter() - started)
-        return RegisterReport(registered, tuple(rejected), duration, self.generation, tuple(warnings))
+        batches = batches_of(subscriptions, defaults, self._settings.register_rows)
+        return registering.register_batches(self._index, batches, stored, lambda: self._has_joined, on_progress)
 
     def unregister(self, subscription_ids: str | Iterable[str]) -> list[str]:
         """Remove one or many subscriptions, in one generation; returns the ids that were not there.

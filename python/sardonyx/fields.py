@@ -12,9 +12,9 @@ from typing import Any, Literal, TypeAlias
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.errors import SettingsError, SubscriptionError, from_core
+from sardonyx.errors import SettingsError, SubscriptionError
 from sardonyx.model import FILTER_LANGUAGES, Namespaces, Subscription, is_unicode
-from sardonyx.subscriptions import tabular, typography
+from sardonyx.registering import register_one
 
 __all__ = ["FieldSpec", "Fields", "GivenFields", "given_fields"]
 
@@ -79,7 +79,8 @@ class Fields:
             try:
                 path, kind = pairs[name] = _path_and_type(given)
                 columns.append((name, _arrow_type(kind)))
-                _compile(index, Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces))
+                expression = Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces)
+                register_one(index, expression, has_joined=False)  # the warnings are about matching
             except (SettingsError, SubscriptionError) as error:
                 error.subscription_id = None
                 raise SettingsError(f"field {name!r}: {error}") from None
@@ -155,9 +156,3 @@ def _arrow_type(written: str) -> pa.DataType:
     elif (scalar := _SCALARS.get(_ALIASES.get(name, name))) is None:
         raise SettingsError(f"{written!r} is no type; use {', '.join(_SCALARS)}, decimal(p,s), or array<one of these>")
     return pa.list_(pa.field("element", scalar)) if array else scalar
-
-
-def _compile(index: _core.Index, expression: Subscription) -> None:
-    """Add the expression of a field to the index; raises `SubscriptionError`."""
-    if (refused := index.register_one(**tabular.row_of(tabular.check(expression)))) is not None:
-        raise typography.add_hint(from_core(refused["kind"], refused), expression.query)

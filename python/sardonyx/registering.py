@@ -1,0 +1,100 @@
+"""Adding subscriptions to an index for `Broker`: the core's refusals become errors or dead letters, beside warnings."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from datetime import timedelta
+
+from sardonyx import _core
+from sardonyx.errors import from_core
+from sardonyx.joins.restarts import RESTARTED, join_rows, restart_warnings, restarted
+from sardonyx.model import DeadLetter, Subscription
+from sardonyx.reports import RegisterReport
+from sardonyx.subscriptions import tabular, typography
+from sardonyx.subscriptions.cautions import Cautions, caution
+from sardonyx.subscriptions.duplicates import Registered, replaced
+from sardonyx.subscriptions.tabular import SubscriptionBatch
+
+__all__ = ["register_batches", "register_one"]
+
+_MANY_TRIED_ALWAYS = 100
+"""Fewer queries that every document is tried on are not worth a warning."""
+_NEVER_MATCHING_TOLD = 100
+"""Of so many filters that can never match `register_batches` says why; of the others how many they are."""
+
+
+def register_one(index: _core.Index, subscription: Subscription, has_joined: bool) -> list[str]:
+    """Register a subscription, and return the warnings about it; raises `SubscriptionError`.
+
+    `has_joined` says that there is a join state, which a changed join loses.
+    """
+    # Not as a table of one row: that would take longer than all the rest.
+    row, name = tabular.row_of(tabular.check(subscription)), subscription.subscription_id
+    warnings = [caution(name, RESTARTED)] if has_joined and restarted(index, [row]) else []
+    # In one call: each return from the core takes the GIL from threads that match.
+    found: list[tuple[bool, str]] = []
+    if (refused := index.register_one(**row, warnings=found)) is not None:
+        raise typography.add_hint(from_core(refused["kind"], {**refused, "subscription_id": name}), subscription.query)
+    if cause := typography.warning(subscription.query, subscription.language):
+        warnings.append(tabular.may_miss(name, cause))
+    return warnings + [(tabular.never_matching if never else caution)(name, reason) for never, reason in found]
+
+
+def register_batches(
+    index: _core.Index,
+    batches: Iterable[SubscriptionBatch],
+    stored: bool,
+    has_joined: Callable[[], bool],
+    on_progress: Callable[[int], None] | None,
+) -> RegisterReport:
+    """The work of `Broker.register_many`. `has_joined` is asked for each batch, since other threads may publish."""
+    started = time.perf_counter()
+    registered = 0
+    rejected: list[DeadLetter] = []
+    warnings: list[str] = []
+    handled = hopeless = 0
+    cautions = Cautions()
+    parts: list[Registered] = []
+    size, generation, always = len(index), index.generation, index.always_candidates
+    for batch in batches:
+        warnings.extend(batch.warnings)
+        letters = list(batch.refused)
+        refused = []
+        if batch.table.num_rows:
+            restarts = restarted(index, join_rows(batch.table)) if has_joined() else []
+            refused = index.register(batch.table, stored)
+            warnings += restart_warnings(set(restarts).difference(name for _row, name, _fields in refused))
+        if accepted := batch.table.num_rows - len(refused):
+            ids = batch.table.column("id" if "id" in batch.table.column_names else "subscription_id")
+            parts.append(Registered(ids, frozenset(row for row, _name, _fields in refused), batch.locate))
+            registered += accepted
+            warnings.extend(tabular.look_alikes(batch, parts[-1].refused))
+            never = index.never_matching(ids)
+            cautions.add(index, ids, parts[-1].refused.union(row for row, _ in never), batch.locate)
+            for row, reason in never:
+                if row not in parts[-1].refused:
+                    hopeless += 1
+                    if hopeless <= _NEVER_MATCHING_TOLD:
+                        place = None if batch.locate is None else batch.locate(row)
+                        warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
+        for row, name, fields in refused:
+            error = from_core(fields["kind"], {**fields, "subscription_id": name})
+            letters.append(tabular.rejection(batch, row, error))
+        rejected.extend(letters)
+        handled += batch.table.num_rows + len(batch.refused)
+        if on_progress is not None:
+            on_progress(handled)
+    # Looking for repeated ids would add a tenth to the time. There are none where the population grew by all that
+    # was accepted and nobody else changed it meanwhile: then there is one new generation for each batch.
+    if len(index) - size != registered or index.generation - generation != len(parts):
+        repeated = replaced(parts)
+        registered -= len(repeated)
+        rejected.extend(repeated)
+    if hopeless > _NEVER_MATCHING_TOLD:
+        warnings.append(f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match")
+    warnings += cautions.warnings()
+    if (more := index.always_candidates - always) > _MANY_TRIED_ALWAYS:
+        warnings.append(f"{more:,} queries have no indexable condition: each is evaluated on every document")
+    duration = timedelta(seconds=time.perf_counter() - started)
+    return RegisterReport(registered, tuple(rejected), duration, index.generation, tuple(warnings))
