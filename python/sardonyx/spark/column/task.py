@@ -19,6 +19,7 @@ from sardonyx.fields import Fields
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
+from sardonyx.spark.column.large_rows import warn_of_large_rows
 from sardonyx.spark.schemas import MATCHES, WITNESSES, arrow_type, matches_type
 from sardonyx.spark.worker import OUTPUT_BYTES, ROW_BYTES, IndexReference, as_type, row_bytes, spans, structs
 
@@ -113,6 +114,7 @@ class MatchTask:
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""
         starts = nested.starts(documents.num_rows, matches)
+        warn_of_large_rows(starts)
         if "result" in matches.schema.names:
             ends = np.concatenate([[0], np.cumsum(row_bytes(matches, "result").to_numpy())])[starts]
         else:
