@@ -41,7 +41,9 @@ _FROM_DOCUMENTS = 1 / 200
 _BAR = 4.0
 _OURS, _PUGIXML = "Sardonyx, mixed filters", "pugixml, parse"
 _QUOTABLE = re.compile(r"[^'\n]{1,79}")
-_NUMBER = re.compile(r"-?\d{1,12}(\.\d+)?", re.ASCII)
+_NUMBER = re.compile(r"-?(\d+\.?\d*|\.\d+)", re.ASCII)
+_LARGEST_QUANTITY = 1e12
+"""A field with larger numbers holds identifiers, which nobody compares with a threshold."""
 
 
 @dataclass
@@ -63,7 +65,7 @@ class _Field:
     def __init__(self, parent: str, path: str, values: set[str], draws: _Draws) -> None:
         self.parent, self.path, self._draws = parent, path, draws
         self._values = sorted(values)
-        self.numbers = sorted(filter(_NUMBER.fullmatch, self._values), key=float)
+        self.numbers = sorted(filter(_NUMBER.fullmatch, map(str.strip, self._values)), key=float)
 
     @property
     def text(self) -> str:
@@ -125,7 +127,7 @@ def workload(documents: Sequence[bytes], count: int, seed: int = 1) -> Workload:
     draws = _Draws(Random(seed))
     varied = sorted(_values(documents).items(), key=lambda item: (-len(item[1]), item[0]))[:_FIELDS]
     fields = [_Field(parent, path, values, draws) for (parent, path), values in varied]
-    numeric = [field for field in fields if field.numbers] or fields
+    numeric = [field for field in fields if field.numbers and float(field.numbers[-1]) < _LARGEST_QUANTITY] or fields
     made, pick = Workload([], []), draws.random.choice
     for number in range(count):
         before = draws.from_documents

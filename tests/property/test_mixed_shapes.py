@@ -139,3 +139,16 @@ def test_a_value_that_many_paths_search() -> None:
 def test_a_check_of_more_nodes_than_joins_look_at() -> None:
     broker = _broker(["//a[@k = 'x'][b != '1']", "/r[a/@k = 'x'][.//b > 1]", "/r[a/@k = 'x'][.//b > 2]"])
     assert sorted(broker.match("<r><a k='x'><b>2</b>" + "<b>1</b>" * 5_000 + "</a><a/></r>")) == ["0", "1"]
+
+
+@pytest.mark.parametrize("count", [3, 200, 9_000])
+def test_constants_of_every_length_that_resemble_the_value_everywhere(count: int) -> None:
+    pick = random.Random(SEED + count)
+    constants = ["".join(pick.choices("aaabcé", k=pick.randint(1, 16))) for _ in range(count)]
+    constants += ["a" * length for length in range(1, count // 100)]
+    values = [*pick.sample(constants, 3), "".join(pick.choices("aaabcé", k=300)), "a" * 2_000 + "b"]
+    for test, holds in (("contains", str.__contains__), ("starts-with", str.startswith)):
+        broker = _broker([f"/r[{test}(v, '{constant}')]" for constant in constants])
+        for value in values:
+            expected = [number for number, constant in enumerate(constants) if holds(value, constant)]
+            assert sorted(map(int, broker.match(f"<r><v>{value}</v></r>"))) == expected

@@ -10,6 +10,10 @@ const NONE: u32 = u32::MAX;
 /// Constants for each word of the filter, at most. A larger filter costs more in cache misses than it saves.
 const CONSTANTS_OF_A_BUCKET: usize = 3;
 const MIN_BUCKETS: usize = 8;
+/// Of the multiplicative hash.
+const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
+/// Of so many constants, some begin like most words of a text. Grams of 8 bytes are then worth a pass of their own.
+const MANY_CONSTANTS: usize = 4096;
 /// Bytes of a constant that its entry holds.
 const HEAD: usize = 8;
 
@@ -32,21 +36,25 @@ fn head(text: &[u8]) -> u64 {
     }
 }
 
-/// The bytes of the gram of a constant with so many bytes: 1, 2 or 4.
+/// The bytes of the gram of a constant with so many bytes: a power of two, up to `widest`.
 #[inline]
-fn width_of(length: usize) -> usize {
-    1 << length.min(4).ilog2()
+fn width_of(length: usize, widest: usize) -> usize {
+    1 << length.min(widest).ilog2()
 }
 
 /// The bucket of a gram, and its two bits in the bucket's word of the filter.
 #[inline(always)]
 fn place(gram: &[u8], buckets: usize) -> (usize, u64) {
     let number = match *gram {
+        [a, b, c, d, e, f, g, h] => {
+            let whole = u64::from_le_bytes([a, b, c, d, e, f, g, h]).wrapping_mul(MULTIPLIER);
+            (whole >> u32::BITS) as u32
+        }
         [a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
         [a, b] => u32::from(u16::from_le_bytes([a, b])),
         _ => u32::from(gram[0]),
     };
-    let hash = u64::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    let hash = u64::from(number).wrapping_mul(MULTIPLIER);
     ((hash >> 24) as usize & (buckets - 1), 1 << (hash >> 58) | 1 << (hash >> 52 & 63))
 }
 
@@ -68,12 +76,13 @@ impl Grams {
     pub(super) fn new(constants: &[u32], strings: Strings<'_>) -> Grams {
         let buckets = (constants.len() / CONSTANTS_OF_A_BUCKET).next_power_of_two().max(MIN_BUCKETS);
         let (mut widths, mut filter, mut starts) = (0, vec![0; buckets], vec![0; buckets + 1]);
+        let widest = if constants.len() < MANY_CONSTANTS { 4 } else { 8 };
         let mut sorted = Vec::with_capacity(constants.len());
         for constant in constants {
             let text = strings.bytes_of(*constant);
             if !text.is_empty() {
-                let (bucket, bits) = place(&text[..width_of(text.len())], buckets);
-                widths |= width_of(text.len());
+                let (bucket, bits) = place(&text[..width_of(text.len(), widest)], buckets);
+                widths |= width_of(text.len(), widest);
                 filter[bucket] |= bits;
                 starts[bucket + 1] += 1;
                 sorted.push((bucket, head(text), text, *constant));
@@ -106,6 +115,7 @@ impl Grams {
         self.prefixes_of::<1>(text, strings, found);
         self.prefixes_of::<2>(text, strings, found);
         self.prefixes_of::<4>(text, strings, found);
+        self.prefixes_of::<8>(text, strings, found);
     }
 
     #[inline(always)]
@@ -132,7 +142,8 @@ impl Grams {
     ) -> Option<()> {
         self.occurrences_of::<1>(text, strings, &mut steps, found)?;
         self.occurrences_of::<2>(text, strings, &mut steps, found)?;
-        self.occurrences_of::<4>(text, strings, &mut steps, found)
+        self.occurrences_of::<4>(text, strings, &mut steps, found)?;
+        self.occurrences_of::<8>(text, strings, &mut steps, found)
     }
 
     #[inline(always)]
@@ -185,7 +196,7 @@ impl Grams {
         while let Some(entry) = self.entries.get(next as usize) {
             let beyond = 8 * HEAD.saturating_sub(entry.length as usize);
             if (entry.head ^ own) >> beyond == 0
-                && width_of(entry.length as usize) == width
+                && width_of(entry.length as usize, self.widths) == width
                 && (is_whole(entry) || text.starts_with(bytes(entry)))
             {
                 found(entry.constant);

@@ -195,7 +195,7 @@ mod tests {
             let letters = ['a', 'a', 'a', 'b', '\0', 'é'];
             (0..count).map(|_| (0..=below(longest)).map(|_| letters[below(6) as usize]).collect()).collect()
         };
-        for count in [1, 4, 30, 600] {
+        for count in [1, 4, 30, 600, 12_000] {
             check(&texts(count, 14), &[texts(100, 12), texts(30, 150), vec![String::new()]].concat());
         }
     }
