@@ -19,6 +19,9 @@ const MAX_CONTEXTS: usize = 16;
 /// Texts after which it is judged whether looking up pays.
 const TRIAL: u32 = 4096;
 
+/// A whole number of so many digits is exact as a double.
+const EXACT_DIGITS: usize = 15;
+
 const STRING: u8 = 1;
 const NUMBER: u8 = 2;
 
@@ -103,49 +106,59 @@ impl<'a> Templates<'a> {
             }
             at
         };
-        let mut at = 0;
+        // What lies between two literals is copied at once, from `copied` on.
+        let (mut at, mut copied) = (0, 0);
         while at < bytes.len() {
             let start = at;
-            match bytes[at] {
+            let kind = match bytes[at] {
+                first if STARTS_NAME[usize::from(first)] => {
+                    at += bytes[at..].iter().take_while(|byte| CONTINUES_NAME[usize::from(**byte)]).count();
+                    continue;
+                }
                 quote @ (b'"' | b'\'') => {
                     let Some(length) = memchr::memchr(quote, &bytes[at + 1..]) else { return false };
                     self.literals.push(ConstantRef::String(&text[at + 1..at + 1 + length]));
-                    self.key.push(STRING);
                     at += length + 2;
+                    STRING
                 }
                 first if first.is_ascii_digit() || (first == b'.' && byte(at + 1).is_ascii_digit()) => {
                     at = digits(at);
-                    if byte(at) == b'.' {
+                    let is_whole = byte(at) != b'.';
+                    if !is_whole {
                         at = digits(at + 1);
                     }
-                    self.literals.push(ConstantRef::Number(text[start..at].parse().unwrap_or(f64::NAN)));
-                    self.key.push(NUMBER);
-                }
-                first if starts_name(first) => {
-                    while at < bytes.len() && continues_name(bytes[at]) {
-                        at += 1;
-                    }
-                    self.key.extend_from_slice(&bytes[start..at]);
+                    self.literals.push(ConstantRef::Number(if is_whole && at - start <= EXACT_DIGITS {
+                        bytes[start..at].iter().fold(0, |all, digit| 10 * all + i64::from(digit - b'0')) as f64
+                    } else {
+                        text[start..at].parse().unwrap_or(f64::NAN)
+                    }));
+                    NUMBER
                 }
                 STRING | NUMBER => return false,
-                b'.' if byte(at + 1) == b'.' => {
-                    at += 2;
-                    self.key.extend_from_slice(b"..");
-                }
                 other => {
-                    self.key.push(other);
-                    at += 1;
+                    at += if other == b'.' && byte(at + 1) == b'.' { 2 } else { 1 };
+                    continue;
                 }
-            }
+            };
+            self.key.extend_from_slice(&bytes[copied..start]);
+            self.key.push(kind);
+            copied = at;
         }
+        self.key.extend_from_slice(&bytes[copied..]);
         true
     }
 }
 
-fn starts_name(byte: u8) -> bool {
-    byte.is_ascii_alphabetic() || byte == b'_' || byte >= 0x80
-}
+const STARTS_NAME: [bool; 256] = name_bytes(true);
+const CONTINUES_NAME: [bool; 256] = name_bytes(false);
 
-fn continues_name(byte: u8) -> bool {
-    starts_name(byte) || byte.is_ascii_digit() || byte == b'-' || byte == b'.'
+/// For each byte, whether a name may have it, as its first byte or as a later one.
+const fn name_bytes(is_first: bool) -> [bool; 256] {
+    let (mut allowed, mut byte) = ([true; 256], 0_u8);
+    while byte < 0x80 {
+        let is_later = byte.is_ascii_digit() || byte == b'-' || byte == b'.';
+        allowed[byte as usize] = byte.is_ascii_alphabetic() || byte == b'_' || (is_later && !is_first);
+        byte += 1;
+    }
+    allowed
 }
