@@ -83,6 +83,8 @@ struct Placed {
     hanger: Hanger,
     guards: Keys,
     row: u32,
+    /// Where its constants start; reading that from the builder would miss the cache once more.
+    values: u32,
 }
 
 impl Placed {
@@ -285,7 +287,7 @@ impl SegmentBuilder {
         let own = self.rows[row as usize];
         let hanger = plan.atoms.first().map_or(Hanger::ALWAYS, |atom| self.hanger(own, atom, numbers));
         let guards = plan.guards.iter().map(|atom| self.hanger(own, atom, numbers).key).collect();
-        Placed { hanger, guards, row }
+        Placed { hanger, guards, row, values: own.values }
     }
 
     /// The constants of some rows, column by column.
@@ -294,8 +296,8 @@ impl SegmentBuilder {
         columns.resize(placed.len() * slots as usize, Value::number(0.0));
         // Row by row: a row's constants lie together in the builder.
         for (at, row) in placed.iter().enumerate() {
-            for slot in 0..slots {
-                columns[slot as usize * placed.len() + at] = self.value(row.row, slot);
+            for (slot, value) in self.values[row.values as usize..][..slots as usize].iter().enumerate() {
+                columns[slot * placed.len() + at] = *value;
             }
         }
     }
@@ -321,8 +323,9 @@ impl SegmentBuilder {
                     let mut order: Vec<u32> = (start as u32..).take(group.len()).collect();
                     zones::arrange(&mut order, start, &dimensions);
                     // The rows of a group differ in nothing else.
-                    let rows: Vec<u32> = order.iter().map(|at| group[*at as usize - start].row).collect();
-                    group.iter_mut().zip(rows).for_each(|(placed, row)| placed.row = row);
+                    let ordered = order.iter().map(|at| &group[*at as usize - start]);
+                    let rows: Vec<(u32, u32)> = ordered.map(|placed| (placed.row, placed.values)).collect();
+                    group.iter_mut().zip(rows).for_each(|(placed, row)| (placed.row, placed.values) = row);
                 }
                 start += group.len();
             }
