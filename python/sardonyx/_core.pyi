@@ -209,6 +209,8 @@ class Index:
         """Of the filters with these ids (an Arrow string array) those that no document can satisfy: row, and why."""
     def warnings(self, subscription_ids: Any) -> list[tuple[int, str]]:
         """The same for subscriptions that may mislead, or cannot be indexed."""
+    def unindexed(self, subscription_ids: Any, prefix: str = "") -> list[tuple[int, str]]:
+        """Only the `warnings` of what cannot be indexed; subscriptions whose ids lack the `prefix` do not count."""
     def published_stream(self, subscription_id: str) -> str | None:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:

@@ -599,14 +599,15 @@ class Broker(OldBroker):
                 f"subscription {subscription!r} is not a join, so it needs one document, not {len(others) + 1}"
             )
         payload, stream, name, arrival = payloads.single(document)
+        unindexed = tuple(reason for _, reason in self._index.unindexed(pa.array([subscription])))
         with payloads.named(name):
             if known.language == "xquery":
                 said = self._index.explain_transformation(subscription, payload, stream, arrival)
                 details = {**said, "stream_matched": known.stream in (None, stream)}
-                return Explanation.of_transformation(known, stream, said, payload)._with(details)
+                return Explanation.of_transformation(known, stream, said, payload, unindexed)._with(details)
             filtered = self._index.explain(subscription, payload, stream, arrival)
             hints = unreadable.hints(self._index, subscription, [document])
-            return Explanation.of_filter(known, stream, filtered, payload, hints)._with(filtered)
+            return Explanation.of_filter(known, stream, filtered, payload, hints + unindexed)._with(filtered)
 
     def groups(self, document: Document | bytes | str) -> dict[str, list[list[list[str]]]]:
         """The nodes that transformations select from a document, by subscription id, before any XML is written.

@@ -64,7 +64,7 @@ class Explanation(OldExplanation):
     error: str | None = None
     """Why it could not be evaluated."""
     hints: tuple[str, ...] = ()
-    """Values that it cannot read, and look-alike characters (such as a no-break space) that may be why it misses."""
+    """Values that it cannot read, look-alike characters that may be why it misses, and whether it is slow."""
     serial: str | None = None
     """Where and why Spark runs this join in one task; `None` if it is spread over the executors."""
 
@@ -100,7 +100,12 @@ class Explanation(OldExplanation):
 
     @classmethod
     def of_transformation(
-        cls, subscription: Subscription, stream: str | None, said: Mapping[str, Any], payload: bytes | str = ""
+        cls,
+        subscription: Subscription,
+        stream: str | None,
+        said: Mapping[str, Any],
+        payload: bytes | str = "",
+        hints: tuple[str, ...] = (),
     ) -> Explanation:
         """The explanation of a transformation from what the core says, for a document of that stream."""
         operators = (
@@ -122,7 +127,7 @@ class Explanation(OldExplanation):
             tuple(said["triggers"]),
             said["result"],
             said["error"],
-            hints=() if said["matched"] else explain_miss(said["query"], subscription.language, payload),
+            hints=hints if said["matched"] else hints + explain_miss(said["query"], subscription.language, payload),
         )
 
     @classmethod

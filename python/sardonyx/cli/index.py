@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+import pyarrow as pa
 from rich.table import Table
 from rich.text import Text
 
@@ -16,6 +17,7 @@ from sardonyx.broker import Broker
 from sardonyx.cli import codes, common, plots
 from sardonyx.compat.cli import json_line
 from sardonyx.subscriptions import is_index
+from sardonyx.subscriptions.cautions import REASONS_TOLD, caution
 
 if TYPE_CHECKING:
     from sardonyx._core import Group
@@ -155,14 +157,18 @@ def info(file: Path, as_json: bool, plot: Path | None) -> None:
         origin = {"format": broker.index.file_format, "recompiled": broker.index.recompiled}
         facts = {"index": str(file), "bytes": os.path.getsize(file), **origin, **stats}
         groups = broker.index.groups(_GROUPS_SHOWN)
+        ids = pa.array(broker.index.ids())
+        unindexed = [{"subscription_id": ids[row].as_py(), "reason": why} for row, why in broker.index.unindexed(ids)]
         if plot is not None:
             rows = [group["rows"] for group in broker.index.groups(broker.stats()["signatures"])]
             plots.draw_index(plot, file.name, rows, parts_of(facts), len(broker))
     if as_json:
-        click.echo(json.dumps({**facts, "groups": groups}))
+        click.echo(json.dumps({**facts, "groups": groups, "unindexed": unindexed}))
         return
     out = common.console()
     out.print(_facts_table(facts), _parts_table(facts, len(broker)), _groups_table(groups))
+    for each in unindexed[:REASONS_TOLD]:
+        common.warn(caution(**each))
     if broker.index.recompiled:
         out.print("This file is recompiled at every load. Convert it: sardonyx index build -s FILE -o NEW_FILE")
 

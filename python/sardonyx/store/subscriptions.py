@@ -174,8 +174,12 @@ class Registration:
         duration = timedelta(seconds=time.perf_counter() - started)
         return RegisterReport(total - len(refused), refused, duration, version, tuple(self._warnings))
 
+    def ids(self) -> pa.ChunkedArray:
+        """The ids of all rows so far, as they were given."""
+        return pa.chunked_array([chunk for batch in self._batches for chunk in batch.ids.chunks], pa.string())
+
     def _duplicates(self) -> int:
-        ids = pa.chunked_array([chunk for batch in self._batches for chunk in batch.ids.chunks], pa.string())
+        ids = self.ids()
         return len(ids) - len(ids.unique())
 
     def _check_refused(self, most: int | None, duplicates: int = 0) -> None:

@@ -9,9 +9,11 @@ import pyarrow as pa
 
 from sardonyx import _core
 
-__all__ = ["Cautions", "caution"]
+__all__ = ["REASONS_TOLD", "UNINDEXED", "Cautions", "caution"]
 
-_REASONS_TOLD = 20
+REASONS_TOLD = 20
+UNINDEXED = "queries have this form"
+"""Words of the warning about subscriptions that are tried one by one."""
 
 
 def caution(subscription_id: str, reason: str, place: str | None = None, others: int = 0) -> str:
@@ -39,7 +41,7 @@ class Cautions:
         for row, reason in index.warnings(ids):
             if row in skipped:
                 continue
-            if reason not in self._first and len(self._first) < _REASONS_TOLD:
+            if reason not in self._first and len(self._first) < REASONS_TOLD:
                 self._first[reason] = ids[row].as_py(), None if locate is None else locate(row)
             if reason in self._first:
                 self._counts[reason] += 1

@@ -348,6 +348,11 @@ impl Index {
         work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().warnings(ids)))
     }
 
+    #[pyo3(signature = (subscription_ids, prefix=""))]
+    fn unindexed(&self, py: Python<'_>, subscription_ids: Chunks, prefix: &str) -> PyResult<Vec<(usize, String)>> {
+        work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().unindexed(ids, prefix)))
+    }
+
     fn published_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {
         work(py, || {
             let view = self.subscriptions.view();

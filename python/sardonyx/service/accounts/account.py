@@ -11,6 +11,8 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Any
 
+import pyarrow as pa
+
 from sardonyx.broker import Broker
 from sardonyx.errors import (
     DocumentError,
@@ -51,6 +53,7 @@ from sardonyx.store.scope import NOTICES
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
+from sardonyx.subscriptions.cautions import REASONS_TOLD, UNINDEXED, caution
 from sardonyx.subscriptions.lookups import has_lookup
 from sardonyx.subscriptions.tabular import Defaults, row_of
 
@@ -245,8 +248,7 @@ class Account(Queries):
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
         elif known is not None and known.subscription.language == "xscl" and not known.matches_like(subscription):
             warnings.append("it replaces a different join, so the documents published before no longer join")
-        if self.scope.tenant is None:  # these tell of all subscriptions in the index
-            warnings = [*dict.fromkeys((*warnings, *self._publishing.population.cautions(name)))]
+        warnings += (caution(name, reason) for reason in self._unindexed(name))
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
@@ -295,7 +297,16 @@ class Account(Queries):
         population = self._publishing.population
         lag = population.update_database()
         undecidable = population.undecidable(None, self.scope)
-        return replace(report, warnings=(*report.warnings, *lag, *undecidable))
+        # The report already has the warning where this registration alone makes a crowd.
+        is_told = any(UNINDEXED in each for each in report.warnings)
+        crowded = [] if is_told else population.unindexed(registration.ids(), self.scope)
+        unindexed = (caution(name, reason) for name, reason in crowded[:REASONS_TOLD])
+        return replace(report, warnings=(*report.warnings, *unindexed, *lag, *undecidable))
+
+    def _unindexed(self, subscription_id: str) -> list[str]:
+        """The warning if a subscription is tried one by one with many others of this account."""
+        ids = pa.chunked_array([[subscription_id]], pa.string())
+        return [reason for _, reason in self._publishing.population.unindexed(ids, self.scope)]
 
     def _registration(self, wishes: Wishes | None, delay: timedelta | None, may_publish: bool) -> Registration:
         def publish_refusal(stream: str) -> str | None:
@@ -357,6 +368,7 @@ class Account(Queries):
             )
         elif document.stream is None:
             document = replace(document, stream=self._default_stream)
+        unindexed = self._unindexed(subscription) if isinstance(subscription, str) else []
         if isinstance(subscription, str):
             known = self.subscription(subscription)
             if known is None:
@@ -370,6 +382,7 @@ class Account(Queries):
             said = backtesting.alone(self, subscription, self.owner.budget(len(document.payload or b""))).explain(
                 document
             )
+            said = replace(said, hints=(*said.hints, *unindexed)) if unindexed else said
             return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
 
     def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:

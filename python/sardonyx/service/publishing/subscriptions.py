@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from sardonyx.broker import Broker
 from sardonyx.errors import UnknownSubscriptionError
@@ -20,7 +21,6 @@ from sardonyx.store import SavedIndex, Store
 from sardonyx.store.db.database import ROUNDING, installation_lags, rounding_in_database, undecidable_in_database
 from sardonyx.store.reference_data.following import StoredLookups
 from sardonyx.store.scope import Scope
-from sardonyx.subscriptions.cautions import caution
 
 __all__ = ["LiveSubscriptions"]
 
@@ -104,10 +104,10 @@ class LiveSubscriptions:
             return ("documents inserted by SQL are not matched with this change yet; the service keeps trying",)
         return ()
 
-    def cautions(self, subscription_id: str) -> list[str]:
-        """The warnings of a subscription among all others: only here it shows that many of a form are not indexed."""
-        ids, index = pa.array([subscription_id]), self.broker.index
-        return [] if index.never_matching(ids) else [caution(subscription_id, why) for _, why in index.warnings(ids)]
+    def unindexed(self, ids: pa.ChunkedArray, scope: Scope) -> list[tuple[str, str]]:
+        """Those of a scope's ids that are tried one by one with many others of the scope, each with the reason."""
+        found = self.broker.index.unindexed(pc.binary_join_element_wise(scope.prefix, ids, ""), scope.prefix)
+        return [(ids[row].as_py(), reason) for row, reason in found]
 
     def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
         """Warnings if in-database matching cannot decide this subscription, or any of a scope, or may do so wrongly."""

@@ -4,6 +4,7 @@ use super::access::accesses;
 use super::bytes::{Malformed, Read};
 use super::columns::{Comparand, Comparands, Value};
 use super::computed::Computed;
+use super::crowds::Forms;
 use super::image::{Image, Section};
 use super::labels::bindings;
 use super::table::{Constants, Tables};
@@ -13,8 +14,6 @@ use crate::predicates::{PredicateIndex, Strings};
 use crate::xpath::ast::{Cell, ConstantRef, ExprId, Query};
 use crate::xpath::symbols::{NameTest, SymbolTable, Symbols};
 use bytemuck::{Pod, Zeroable};
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -88,8 +87,8 @@ pub struct Segment {
     streams: Vec<Box<str>>,
     prefixes: Vec<Box<str>>,
     pub(super) tables: Tables,
-    /// For warnings, made when first needed: by a hash of their form, the rows that are not looked up by constants.
-    pub(crate) unindexed: OnceLock<HashMap<u64, usize, FixedState>>,
+    /// For warnings, made when first needed.
+    pub(super) forms: OnceLock<Forms>,
 }
 
 impl Segment {
@@ -109,7 +108,7 @@ impl Segment {
             streams,
             prefixes,
             tables: Tables::default(),
-            unindexed: OnceLock::new(),
+            forms: OnceLock::new(),
         })
     }
 

@@ -15,8 +15,8 @@ impl Signature {
 /// The warning about so many of them.
 pub fn unindexed_warning(count: usize) -> String {
     format!(
-        "{count} queries have this form, and none of its conditions can be looked up by its constant: they are tried one \
-         by one on every document that has their paths. Add a condition that is indexed, such as =, contains() or \
-         sx:contains-words() (docs/reference/xpath.md)"
+        "{count} queries have this form, and differ only in conditions that the index can neither look up nor evaluate \
+         together: they are tried one by one on every document that satisfies what they share. Add an indexed condition \
+         in which they differ, such as =, contains() or sx:contains-words() (docs/reference/xpath.md)"
     )
 }

@@ -1,50 +1,45 @@
-//! Forms of queries that many subscriptions have, and that the index cannot look up.
+//! The warning about subscriptions whose cost grows with their number: those in a large crowd, over all segments.
 
 use super::View;
 use super::screening::{Screen, Suspect};
-use crate::index::{self, MANY_UNINDEXED, Segment, Signature, unindexed_warning};
-use crate::xpath::ast::{Cell, Query};
-use crate::xpath::symbols::SymbolTable;
+use crate::index::{self, CrowdKey, Crowds, MANY_UNINDEXED, Segment, Signature, unindexed_warning};
+use crate::population::{self, SnapshotSegment};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use std::hash::BuildHasher;
+use std::cell::RefCell;
 
-/// The form of a filter, whichever segment numbers its names.
-fn form(query: Query<'_>, symbols: &dyn SymbolTable, cells: &mut Vec<Cell>) -> u64 {
-    let hasher = FixedState::default();
-    query.extract(cells);
-    cells.iter().fold(0, |all, cell| {
-        let mut name = 0;
-        let bare = cell.map_symbol(|symbol| {
-            name = hasher.hash_one(symbols.resolve(symbol));
-            0
-        });
-        // Sums, since segments order equal cells differently.
-        hasher.hash_one((bare.map_references(|_| 0), name)).wrapping_add(all)
+/// How many queries of a crowd a segment has for live subscriptions whose ids start with `prefix`.
+fn count<S: population::Segment>(part: &SnapshotSegment<S>, crowds: &Crowds, crowd: u64, prefix: &str) -> usize {
+    crowds.count(crowd, |own| {
+        !part.removed.contains(own) && (prefix.is_empty() || part.segment.id(own).starts_with(prefix))
     })
 }
 
-impl Segment {
-    /// How many rows of each form are tried one by one.
-    fn unindexed_forms(&self) -> &HashMap<u64, usize, FixedState> {
-        self.unindexed.get_or_init(|| {
-            let (view, mut cells, mut forms) = (self.view(), Vec::new(), HashMap::default());
-            for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
-                if signature.is_unindexed() {
-                    let form = form(view.source(&signature), self.symbols(), &mut cells);
-                    *forms.entry(form).or_default() += signature.rows.len();
-                }
-            }
-            forms
-        })
+/// Tells the forms of filters that may have a large crowd.
+struct CrowdedForms<'v> {
+    filters: &'v index::Snapshot,
+    known: RefCell<HashMap<u64, bool, FixedState>>,
+}
+
+impl CrowdedForms<'_> {
+    fn contains(&self, form: u64) -> bool {
+        if let Some(known) = self.known.borrow().get(&form) {
+            return *known;
+        }
+        let segments = || self.filters.segments.iter().map(|part| &part.segment);
+        let mut rows = segments().flat_map(|segment| segment.signatures_of(form)).flat_map(|signature| signature.rows);
+        // Most forms are too rare to be worth examining or remembering.
+        rows.nth(MANY_UNINDEXED - 1).is_some() && {
+            let is_crowded = segments().map(|segment| segment.crowds(form).largest()).sum::<usize>() >= MANY_UNINDEXED;
+            self.known.borrow_mut().insert(form, is_crowded);
+            is_crowded
+        }
     }
 }
 
-struct Unindexed;
-
-impl Screen for Unindexed {
+impl Screen for (&CrowdedForms<'_>, &Segment) {
     fn suspects(&mut self, signature: &Signature) -> bool {
-        signature.is_unindexed()
+        self.0.contains(self.1.form_of(signature))
     }
 
     fn stands_out(&mut self, _: &Signature, _: u32) -> bool {
@@ -53,20 +48,35 @@ impl Screen for Unindexed {
 }
 
 impl View {
-    /// The first of these ids for each form that many subscriptions have and the index cannot look up.
-    pub(super) fn unindexed(&self, ids: &[&str]) -> Vec<(usize, String)> {
-        let mut reported: HashSet<u64, FixedState> = HashSet::default();
-        let (mut found, mut cells) = (Vec::new(), Vec::new());
-        for Suspect { place, segment, subscription } in self.suspects(ids, |_| Unindexed) {
-            let view: index::View<'_> = segment.view();
-            let signature = view.signature_of(view.row_of(subscription));
-            if signature.is_unindexed()
-                && let form = form(view.source(&signature), segment.symbols(), &mut cells)
-                && reported.insert(form)
-            {
+    /// Of the subscriptions with these ids the first of each form that is in a large crowd, by its place among the ids,
+    /// with the warning. Only subscriptions whose ids start with `prefix` count.
+    pub fn unindexed(&self, ids: &[&str], prefix: &str) -> Vec<(usize, String)> {
+        let found = self.unindexed_filters(ids, prefix);
+        found.into_iter().map(|(place, count)| (place, unindexed_warning(count))).collect()
+    }
+
+    fn unindexed_filters(&self, ids: &[&str], prefix: &str) -> Vec<(usize, usize)> {
+        let forms = CrowdedForms { filters: &self.filters, known: RefCell::default() };
+        let mut keys: HashMap<(*const Segment, u32), Option<CrowdKey>, FixedState> = HashMap::default();
+        let (mut reported, mut counted): (HashSet<u64, FixedState>, HashSet<u64, FixedState>) = Default::default();
+        let mut found = Vec::new();
+        for Suspect { place, segment, subscription } in self.suspects(ids, |segment| (&forms, segment)) {
+            let view = segment.view();
+            let row = view.row_of(subscription);
+            let signature = view.signature_of(row);
+            let form = segment.form_of(&signature);
+            if reported.contains(&form) || !forms.contains(form) {
+                continue;
+            }
+            let key = keys.entry((segment, signature.number)).or_insert_with(|| segment.crowd_key(&signature));
+            let crowd = key.as_ref().map(|key| segment.crowd_of(key, &signature, row));
+            if let Some(crowd) = crowd.filter(|crowd| counted.insert(*crowd)) {
                 let parts = self.filters.segments.iter();
-                let count: usize = parts.filter_map(|part| part.segment.unindexed_forms().get(&form)).sum();
-                found.extend((count >= MANY_UNINDEXED).then(|| (place, unindexed_warning(count))));
+                let count: usize = parts.map(|part| count(part, &part.segment.crowds(form), crowd, prefix)).sum();
+                if count >= MANY_UNINDEXED {
+                    reported.insert(form);
+                    found.push((place, count));
+                }
             }
         }
         found
