@@ -89,7 +89,9 @@ def test_a_text_is_put_in_lower_case_once() -> None:
 @pytest.mark.parametrize(
     ("form", "is_reported"),
     [
-        ("for $i in /r/(i|j) where $i/c = 'k{n}' return 1", True),
+        ("<n>{{count(/r/i[c = 'k{n}'])}}</n>", True),
+        ("for $i in /r/i where $i/c = 'k' and contains-token($i/t, 'w{n}') return 1", True),
+        ("for $i in /r/(i|j) where $i/c = 'k{n}' return 1", False),
         ("for $i in /r/i[contains-token(t, 'w{n}')] return 1", True),
         ("for $i in /r/i where $i/c != 'k{n}' return 1", True),
         ("for $i in /r/i where $i/c = 'k{n}' return 1", False),

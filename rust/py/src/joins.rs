@@ -36,6 +36,7 @@ use sardonyx_core::join::state::Settings;
 use sardonyx_core::join::time::Clocks;
 use sardonyx_core::subscriptions;
 use sardonyx_core::xpath::alternatives::IGNORING;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -283,7 +284,7 @@ impl JoinState {
         threads: usize,
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
-        let tables = self.taken_apart(py, index, &columns, threads, |messages, errors| {
+        let tables = self.taken_apart(py, index, &columns, threads, false, |messages, errors| {
             Ok([witness_table(&messages).map_err(arrow_error)?, errors.finish().map_err(arrow_error)?])
         })?;
         table_dict(py, ["witnesses", "errors"], tables)
@@ -301,7 +302,7 @@ impl JoinState {
         streams: Option<Chunks>,
     ) -> PyResult<Bound<'py, PyDict>> {
         let columns = Columns::new(payloads, ids, timestamps_us, streams, None)?;
-        let found = self.taken_apart(py, index, &columns, 1, |messages, _| {
+        let found = self.taken_apart(py, index, &columns, 1, true, |messages, _| {
             let documents = messages.iter().map(|message| (message.number, message.witnesses.tuples.as_slice()));
             tables(documents).map_err(arrow_error)
         })?;
@@ -367,12 +368,14 @@ impl JoinState {
         index: &Index,
         columns: &'c Columns,
         threads: usize,
+        without_bounds: bool,
         then: impl FnOnce(Vec<Message<'c>>, ErrorTable) -> Result<T, Failed> + Send,
     ) -> PyResult<T> {
         work(py, || {
             let mut errors = ErrorTable::default();
             let given = columns.given(&mut errors)?;
             let population = index.subscriptions().joins().snapshot();
+            let population = if without_bounds { population.without_bounds() } else { Cow::Borrowed(&*population) };
             let taken = self.session.take_apart(&population, index.document_limits(), &given, threads);
             taken.unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
             then(taken.messages, errors)

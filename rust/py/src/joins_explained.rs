@@ -74,6 +74,7 @@ pub(crate) fn explanation_dict<'py>(
 
 /// The distinct queries of two blocks: what `sardonyx.relational.joins.reference` evaluates.
 pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult<Bound<'py, PyList>> {
+    let population = population.without_bounds();
     let parts = population.parts();
     let list = PyList::empty(py);
     for (id, query) in population.queries().iter() {

@@ -1,6 +1,7 @@
 //! From a parsed join to queries over shared parts.
 
-use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, SourceId, SourceKind};
+use super::bounds::{Bound, Dimension};
+use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
 use super::paths::{PathId, Paths, join};
 use super::query::{Held, Output, QueryKey, Side};
 use super::reduce::{Reduced, reduce};
@@ -41,6 +42,16 @@ pub(super) type Known = HashMap<NodeAt, DefinitionId, FixedState>;
 pub(super) struct Tuple {
     pub(super) source: SourceId,
     pub(super) known: Known,
+    /// The measures that its thresholds read, and their bounds.
+    bounds: Vec<(OperandId, i64)>,
+    /// The definitions that have thresholds from the root's path down to their own, with the bounds of these.
+    pub(super) ways: Vec<(DefinitionId, Vec<i64>)>,
+}
+
+impl Tuple {
+    fn bounds(&self, is_left: bool) -> impl Iterator<Item = Bound> {
+        self.bounds.iter().map(move |&(operand, least)| Bound { dimension: Dimension { is_left, operand }, least })
+    }
 }
 
 impl<'q> Blocks<'q> {
@@ -68,30 +79,43 @@ impl<'q> Blocks<'q> {
     ) -> Result<Tuple, XPathError> {
         let reduced = &self.reduced[number];
         let stream = self.query.blocks[number].stream.as_deref().map(Arc::from).or_else(|| self.stream.cloned());
-        let root = paths.intern(&reduced.nodes[0].path, context)?;
         // Parsed before anything is counted: what fails leaves nothing behind.
-        let mut ways: Vec<(PathId, PathId)> = Vec::with_capacity(reduced.nodes.len());
+        let mut interned: Vec<((PathId, Vec<i64>), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut whole: Vec<String> = Vec::with_capacity(reduced.nodes.len());
         for node in &reduced.nodes {
             whole.push(match node.parent {
                 None => node.path.clone(),
                 Some(parent) => join(&whole[usize::from(parent)], &node.path),
             });
-            ways.push((paths.intern(&node.path, context)?, paths.intern(&whole[whole.len() - 1], context)?));
+            let own = paths.intern(&node.path, context)?;
+            let from_root =
+                if node.parent.is_none() { own.0 } else { paths.intern(&whole[whole.len() - 1], context)?.0 };
+            interned.push((own, from_root));
         }
-        let (source, _) = parts.source(SourceKind::Pattern { stream, path: root });
+        let (source, _) = parts.source(SourceKind::Pattern { stream, path: interned[0].1 });
         held.sources.push(source);
         let mut definitions: Vec<DefinitionId> = Vec::with_capacity(reduced.nodes.len());
         let mut keys: Vec<DefinitionKey> = Vec::with_capacity(reduced.nodes.len());
-        for (node, (path, from_root)) in reduced.nodes.iter().zip(ways) {
+        let mut bounds = Vec::new();
+        let mut ways: Vec<(DefinitionId, Vec<i64>)> = Vec::with_capacity(reduced.nodes.len());
+        for (node, ((path, own), from_root)) in reduced.nodes.iter().zip(interned) {
             let parent = node.parent.map(|parent| definitions[usize::from(parent)]);
             let mut key = DefinitionKey { parent, source, path, copy: 0 };
             while keys.contains(&key) {
                 key.copy += 1;
             }
-            definitions.push(parts.definition(key.clone(), Some(from_root)));
+            let definition = parts.definition(key.clone(), Some(from_root));
+            for (number, bound) in (0..).zip(&own) {
+                let measure = parts.operand(definition, Reading::Measure(number));
+                held.operands.push(measure);
+                bounds.push((measure, *bound));
+            }
+            let above = node.parent.map_or(&[][..], |parent| &ways[usize::from(parent)].1);
+            ways.push((definition, [above, &own].concat()));
+            definitions.push(definition);
             keys.push(key);
         }
+        ways.retain(|(_, bounds)| !bounds.is_empty());
         held.definitions.extend(&definitions);
         let known = (0_u16..)
             .zip(&reduced.places)
@@ -99,7 +123,7 @@ impl<'q> Blocks<'q> {
                 Some((NodeAt { block: number as u16, node }, definitions[usize::from((*place)?)]))
             })
             .collect();
-        Ok(Tuple { source, known })
+        Ok(Tuple { source, known, bounds, ways })
     }
 
     /// The nodes left of operator `number + 1` that are looked at later: what step `number` has to give out.
@@ -141,7 +165,7 @@ pub(super) fn found(query: u32, given: &[NodeAt], parts: &mut Parts, held: &mut 
         held.definitions.push(definition);
         known.insert(*at, definition);
     }
-    Tuple { source, known }
+    Tuple { source, known, bounds: Vec::new(), ways: Vec::new() }
 }
 
 /// The operand of a definition; of what a query found, also those of the nodes that it was found with.
@@ -152,7 +176,7 @@ pub(super) fn operand(
     outputs_of: &dyn Fn(u32) -> Vec<Output>,
     held: &mut Held,
 ) -> OperandId {
-    let operand = parts.operand(definition, normal);
+    let operand = parts.operand(definition, Reading::Text(normal));
     held.operands.push(operand);
     let key = parts.definitions[definition].key.clone();
     if let SourceKind::Found(query) = parts.sources[key.source].kind {
@@ -201,12 +225,14 @@ pub(super) fn pair(
     );
     let sides = [(true, left), (false, right)].map(|(is_left, tuple)| {
         let given = outputs.iter().filter(|output| output.is_left == is_left).map(|output| output.definition);
-        side(tuple.source, &compared(is_left), &given.collect::<Vec<_>>(), parts)
+        side(tuple, &compared(is_left), &given.collect::<Vec<_>>(), parts)
     });
     let repeats = [(true, left), (false, right)]
         .iter()
         .any(|(is_left, tuple)| !tells_apart(tuple.source, *is_left, &outputs, parts));
     let [left_side, right_side] = sides;
+    let mut bounds: Box<[Bound]> = left.bounds(true).chain(right.bounds(false)).collect();
+    bounds.sort_unstable();
     let key = QueryKey {
         kind: operator.kind,
         window: operator.window_us.unwrap_or(i64::MAX),
@@ -214,6 +240,7 @@ pub(super) fn pair(
         left: Some(left.source),
         right: right.source,
         outputs,
+        bounds,
     };
     Compiled { key, left: left_side, right: right_side, repeats, held, wanted }
 }
@@ -226,14 +253,23 @@ pub(super) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
     let root = parts.sources[tuple.source].definitions[0];
     let wanted = definitions.iter().copied().chain([root]).collect();
     let repeats = !tells_apart(tuple.source, false, &outputs, parts);
-    let right = side(tuple.source, &[], &definitions, parts);
-    let key =
-        QueryKey { kind: OperatorKind::Join, window: 0, edges: [].into(), left: None, right: tuple.source, outputs };
+    let right = side(tuple, &[], &definitions, parts);
+    let mut bounds: Box<[Bound]> = tuple.bounds(false).collect();
+    bounds.sort_unstable();
+    let key = QueryKey {
+        kind: OperatorKind::Join,
+        window: 0,
+        edges: [].into(),
+        left: None,
+        right: tuple.source,
+        outputs,
+        bounds,
+    };
     Compiled { key, left: Side::default(), right, repeats, held, wanted }
 }
 
 /// The nodes that a query needs of a source.
-fn side(source: SourceId, compared: &[DefinitionId], given: &[DefinitionId], parts: &Parts) -> Side {
+fn side(tuple: &Tuple, compared: &[DefinitionId], given: &[DefinitionId], parts: &Parts) -> Side {
     let mut nodes: Vec<DefinitionId> = Vec::new();
     let mut sensitive: Vec<u32> = Vec::new();
     for id in compared.iter().chain(given) {
@@ -246,11 +282,14 @@ fn side(source: SourceId, compared: &[DefinitionId], given: &[DefinitionId], par
         way.reverse();
         nodes.extend(way);
     }
-    nodes.push(parts.sources[source].definitions[0]);
+    nodes.push(parts.sources[tuple.source].definitions[0]);
     let depth = |id: &DefinitionId| std::iter::successors(Some(*id), |at| parts.definitions[*at].key.parent).count();
     nodes.sort_unstable_by_key(|id| (depth(id), *id));
     nodes.dedup();
     sensitive.extend(given.iter().map(|id| parts.definitions[*id].slot));
+    // The largest measure of several nodes does not tell which of them passes.
+    let measured = tuple.bounds.iter().map(|(operand, _)| parts.operands[*operand].definition);
+    sensitive.extend(measured.map(|id| parts.definitions[id].slot));
     for id in compared {
         if compared.iter().filter(|other| *other == id).count() > 1 {
             sensitive.push(parts.definitions[*id].slot);

@@ -5,6 +5,7 @@
 //! look-up. The tuples of frequent values are not even looked at one by one if no query wants them, or only their number
 //! is asked for (`frequent`).
 
+use super::bounds::Measures;
 use super::budget::{Budget, Payer};
 use super::compile::NO_PATH;
 use super::frequent::Lists;
@@ -112,19 +113,25 @@ impl State {
     /// Queries of one block.
     fn single(&mut self, run: &mut Joining<'_>, tuple: &Tuple) {
         let population = run.population;
-        let Some(source) = population.parts().sources.get(tuple.source).filter(|own| !own.singles.is_empty()) else {
+        let Some(source) = population.parts().sources.get(tuple.source) else { return };
+        let mut bounded = Vec::new();
+        if let Some(readers) = population.bounded_readers(tuple.source).filter(|own| !own.singles.is_empty()) {
+            readers.singles.find(&Measures::of(tuple, None, population.parts(), &self.values), 0, &mut bounded);
+            bounded.retain(|id| !run.budget.is_left_out(&Payer::Query(*id)));
+        }
+        if source.singles.is_empty() && bounded.is_empty() {
             return;
-        };
+        }
         let all = source.singles.iter().copied();
         let singles = run.singles.entry(tuple.source);
         let singles = singles.or_insert_with(|| all.filter(|id| !run.budget.is_left_out(&Payer::Query(*id))).collect());
-        for id in singles.clone().iter() {
+        for id in singles.clone().iter().chain(&bounded) {
             let query = &population.queries()[*id];
             if query.since > tuple.version {
                 continue;
             }
-            let results =
-                NodeChoice::run(query, population.parts(), None, tuple, &mut run.budget.cost, Payer::Query(*id));
+            let (purse, payer) = (&mut run.budget.cost, Payer::Query(*id));
+            let results = NodeChoice::run(query, population.parts(), &self.values, None, tuple, purse, payer);
             results.into_iter().flatten().for_each(|nodes| self.give(run, *id, None, tuple, nodes, true));
         }
     }
@@ -160,6 +167,9 @@ impl State {
                 last = Some((key, decided));
             }
             let Some((_, decided)) = &last else { continue };
+            if decided.has_bounds() {
+                self.bounded_pairs(run, decided, tuple, other, is_left);
+            }
             let (followed, joined) = decided.within(later(tuple.time, is_left, head.time));
             if followed + joined == 0 {
                 continue;
@@ -175,6 +185,33 @@ impl State {
                 if candidate.since <= version {
                     self.pair(run, candidate, tuple, other, is_left);
                 }
+            }
+        }
+    }
+
+    /// The queries with bounds on a pair of tuples that have all their edges.
+    fn bounded_pairs(
+        &mut self,
+        run: &mut Joining<'_>,
+        decided: &Decided,
+        tuple: &Tuple,
+        other: TupleId,
+        is_left: bool,
+    ) {
+        let kept = &self.tuples[other];
+        let (left, right) = if is_left { (tuple, kept) } else { (kept, tuple) };
+        let (after, version) = (right.time.saturating_sub(left.time), kept.version.min(tuple.version));
+        let measures = Measures::of(right, Some(left), run.population.parts(), &self.values);
+        let ([followed, joined], mut found) = (&decided.bounded, Vec::new());
+        let mut visited = joined.find(&measures, after.saturating_abs(), &mut found);
+        if after > 0 {
+            visited += followed.find(&measures, after, &mut found);
+        }
+        // Each query that is found pays for itself.
+        let search = visited.saturating_sub(found.len() as u64);
+        if run.budget.cost.charge(Payer::reader(run.population, tuple.source), search) {
+            for candidate in found.iter().filter(|candidate| candidate.since <= version) {
+                self.pair(run, candidate, tuple, other, is_left);
             }
         }
     }
@@ -242,7 +279,7 @@ impl State {
         let (purse, payer) = (&mut run.budget.cost, Payer::Query(candidate.query));
         if candidate.needs_nodes {
             self.counters.proofs += 1;
-            let results = NodeChoice::run(query, population.parts(), Some(left), right, purse, payer);
+            let results = NodeChoice::run(query, population.parts(), &self.values, Some(left), right, purse, payer);
             results.into_iter().flatten().for_each(|nodes| {
                 self.give(run, candidate.query, Some((other, is_left)), tuple, nodes, is_own);
             });
@@ -365,9 +402,9 @@ fn found_bindings(
         let is_bound = |binding: &Binding| binding.definition == output.definition && binding.node == node;
         let Some(bound) = tuple.bindings.iter().position(is_bound) else { continue };
         for operand in &parts.definitions[*definition].operands {
-            let normal = parts.operands[*operand].normal;
+            let reading = parts.operands[*operand].reading;
             let origin = parts.definitions[output.definition].operands.iter();
-            let origin = origin.copied().find(|other| parts.operands[*other].normal == normal);
+            let origin = origin.copied().find(|other| parts.operands[*other].reading == reading);
             let value = origin.and_then(|origin| tuple.value(origin, bound as u32));
             if let Some(value) = value {
                 let binding = bindings.len() as u32;

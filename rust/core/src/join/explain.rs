@@ -1,18 +1,15 @@
 //! Why documents do or do not satisfy a join.
 
 use super::buckets::{Serial, serial_reason};
-use super::parts::{OperandId, SourceId, SourceKind};
-use super::population::{Population, Registration};
+use super::parts::{OperandId, Reading, SourceId, SourceKind};
+use super::population::Population;
 use super::publish::{Message, Wanted, publish};
 use super::query::Subscription;
 use super::state::{Settings, State};
 use super::time::duration;
 use super::witnesses::{Published, Witnesses, witnesses};
 use crate::document::Document;
-use crate::xpath::parser::QueryLimits;
-use crate::xquery::parser::StaticContext;
 use crate::xscl::ast::{Normal, OperatorKind};
-use crate::xscl::parser::parse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A document that might be joined.
@@ -57,6 +54,14 @@ const SHOWN: usize = 60;
 
 /// Explains a subscription; `documents` has none, or one for each block.
 pub fn explain(population: &Population, subscription: &Subscription, documents: &[GivenDocument<'_>]) -> Explanation {
+    let serial = serial_reason(population, subscription);
+    let mut alone = Population::as_written(population.cost_limit());
+    alone.register([subscription.registration()]);
+    let joined = (!documents.is_empty()).then(|| is_joined(&alone, documents));
+    // Paths that are shared with other thresholds would neither show its own nor count by them.
+    let has_bounds = subscription.steps.iter().any(|step| !population.queries()[*step].key.bounds.is_empty());
+    let own = alone.find(&subscription.id).filter(|_| has_bounds);
+    let (population, subscription) = own.map_or((population, subscription), |own| (&alone, own));
     let work = Work { population, subscription, documents, taken: taken_apart(population, documents) };
     let mut lines = Vec::new();
     let first = &population.queries()[subscription.steps[0]].key;
@@ -76,8 +81,7 @@ pub fn explain(population: &Population, subscription: &Subscription, documents: 
         lines.push(work.time(place));
         lines.extend(key.edges.iter().map(|edge| work.equality(place, *edge)));
     }
-    let joined = (!documents.is_empty()).then(|| work.is_joined());
-    Explanation { lines, joined, serial: serial_reason(population, subscription) }
+    Explanation { lines, joined, serial }
 }
 
 fn taken_apart<'d>(population: &Population, documents: &[GivenDocument<'d>]) -> Vec<Witnesses<'d>> {
@@ -168,63 +172,48 @@ impl Work<'_, '_> {
     /// An operand as text, and its values in the document of its block.
     fn side(&self, place: usize, is_left: bool, operand: OperandId) -> (String, BTreeSet<String>) {
         let parts = self.population.parts();
-        let normal = parts.operands[operand].normal;
+        let reading = parts.operands[operand].reading;
         let (block, definition) = self.population.origin(place, is_left, parts.operands[operand].definition);
         let path = parts.definitions[definition].from_root.map_or("?", |path| &self.population.paths().get(path).text);
-        let text = match normal {
-            Normal::Exact => path.to_owned(),
-            Normal::Spaces => format!("normalize-space({path})"),
-            Normal::Lower => format!("lower-case({path})"),
-            Normal::SpacesLower => format!("lower-case(normalize-space({path}))"),
+        let text = match reading {
+            Reading::Text(Normal::Exact) | Reading::Measure(_) => path.to_owned(),
+            Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
+            Reading::Text(Normal::Lower) => format!("lower-case({path})"),
+            Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),
         };
-        let own = parts.definitions[definition].operands.iter().find(|id| parts.operands[**id].normal == normal);
+        let own = parts.definitions[definition].operands.iter().find(|id| parts.operands[**id].reading == reading);
         let tuples = self.taken.get(block).into_iter().flat_map(|taken| &taken.tuples);
         let values = tuples.flat_map(|tuple| &tuple.values).filter(|value| Some(&value.operand) == own);
         (format!("block {} {text}", block + 1), values.map(|value| value.value.clone().into_owned()).collect())
     }
+}
 
-    /// Whether the documents are joined when they are published by themselves.
-    fn is_joined(&self) -> bool {
-        let namespaces: Vec<(&str, &str)> =
-            self.subscription.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let limits = QueryLimits::STORED;
-        let Ok(parsed) = parse(&self.subscription.query, &StaticContext { namespaces: &namespaces, limits }) else {
-            return false;
-        };
-        let mut alone = Population::new(limits, self.population.cost_limit());
-        alone.register([Registration {
-            id: self.subscription.id.clone(),
-            query: self.subscription.query.clone(),
-            namespaces: self.subscription.namespaces.clone(),
-            stream: self.subscription.stream.clone(),
-            parsed,
-        }]);
-        let mut state = State::new(Settings {
-            lateness_us: i64::MAX,
-            ahead_us: 0,
-            ahead_us_by_stream: BTreeMap::new(),
-            state_bytes: usize::MAX,
-            memory_bytes: usize::MAX,
-            results: false,
-            cost_limit: self.population.cost_limit(),
-        });
-        let taken = taken_apart(&alone, self.documents);
-        let messages = (0..).zip(self.documents).zip(taken).map(|((number, candidate), witnesses)| Message {
-            number,
-            stream: candidate.stream,
-            id: candidate.id,
-            time: candidate.time,
-            version: alone.version(),
-            arrival: i64::MAX,
-            now: candidate.document.now(),
-            witnesses,
-        });
-        let outcome =
-            publish(&alone, &mut state, messages.collect(), Wanted { counts_only: false, output_bytes: u64::MAX });
-        outcome.notifications.iter().any(|(_, notification)| {
-            notification.documents.iter().map(|id| &**id).eq(self.documents.iter().map(|candidate| candidate.id))
-        })
-    }
+/// Whether the documents are joined when they are published by themselves, to a population of one subscription.
+fn is_joined(alone: &Population, documents: &[GivenDocument<'_>]) -> bool {
+    let mut state = State::new(Settings {
+        lateness_us: i64::MAX,
+        ahead_us: 0,
+        ahead_us_by_stream: BTreeMap::new(),
+        state_bytes: usize::MAX,
+        memory_bytes: usize::MAX,
+        results: false,
+        cost_limit: alone.cost_limit(),
+    });
+    let taken = taken_apart(alone, documents);
+    let messages = (0..).zip(documents).zip(taken).map(|((number, candidate), witnesses)| Message {
+        number,
+        stream: candidate.stream,
+        id: candidate.id,
+        time: candidate.time,
+        version: alone.version(),
+        arrival: i64::MAX,
+        now: candidate.document.now(),
+        witnesses,
+    });
+    let outcome = publish(alone, &mut state, messages.collect(), Wanted { counts_only: false, output_bytes: u64::MAX });
+    outcome.notifications.iter().any(|(_, notification)| {
+        notification.documents.iter().map(|id| &**id).eq(documents.iter().map(|candidate| candidate.id))
+    })
 }
 
 fn shortened(value: &str) -> String {

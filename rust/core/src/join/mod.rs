@@ -5,11 +5,13 @@
 //! (stage 1) finds in a document what any pattern binds. A [`State`] keeps what was published and may still join, and
 //! says what a new document joins with (stage 2); [`publish`] makes notifications of it.
 
+pub mod bounds;
 pub mod buckets;
 pub mod budget;
 mod compile;
 mod evaluate;
 pub mod explain;
+mod forms;
 mod frequent;
 mod joins;
 mod names;
@@ -28,9 +30,11 @@ pub mod sets;
 mod shared;
 mod slab;
 pub mod state;
+mod thresholds;
 pub mod time;
 mod trie;
 mod tuple;
+mod upgrade;
 mod values;
 pub mod witnesses;
 

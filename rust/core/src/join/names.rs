@@ -4,7 +4,7 @@
 //! included. See `docs/decisions/0050-stored-formats.md`.
 
 use super::compile::NO_PATH;
-use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, SourceId, SourceKind};
+use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, Reading, SourceId, SourceKind};
 use super::population::Population;
 use blake2::{Blake2b, Digest, digest::consts::U32};
 use foldhash::fast::FixedState;
@@ -82,7 +82,11 @@ impl<'p> Names<'p> {
     pub fn operand(&mut self, id: OperandId) -> Name {
         let operand = &self.population.parts().operands[id];
         let definition = self.definition(operand.definition);
-        digest([&definition[..], format!("{:?}", operand.normal).as_bytes()])
+        let reading = match operand.reading {
+            Reading::Text(normal) => format!("{normal:?}"),
+            Reading::Measure(number) => format!("measure {number}"),
+        };
+        digest([&definition[..], reading.as_bytes()])
     }
 
     /// The name of an edge.
@@ -105,6 +109,16 @@ impl<'p> Names<'p> {
             })
             .collect();
         let form = format!("{:?} {}", key.kind, key.window);
-        digest([form.as_bytes(), &edges.concat(), &outputs.concat()])
+        let mut bounds: Vec<Name> = key
+            .bounds
+            .iter()
+            .map(|bound| {
+                let name = self.operand(bound.dimension.operand);
+                digest([&[u8::from(bound.dimension.is_left)][..], &name, &bound.least.to_le_bytes()])
+            })
+            .collect();
+        bounds.sort_unstable();
+        let (edges, outputs) = (edges.concat(), outputs.concat());
+        digest([form.as_bytes(), &edges, &outputs].into_iter().chain(bounds.iter().map(|name| &name[..])))
     }
 }

@@ -1,11 +1,12 @@
 //! Which nodes of two tuples satisfy a query: needed where edges alone do not decide, since a value joins only if the
 //! nodes that hold it hang together as the patterns say.
 
+use super::bounds::measure_of;
 use super::budget::{Payer, Purse};
 use super::parts::{DefinitionId, OperandId, Parts};
 use super::query::{Query, Side};
 use super::tuple::Tuple;
-use super::values::ValueId;
+use super::values::{ValueId, Values};
 use crate::document::NodeId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -30,6 +31,8 @@ struct Variable {
     /// Its candidates: places among its tuple's bindings, which are sorted by the nodes that they hang from.
     candidates: Range<u32>,
     equal: Vec<Equality>,
+    /// For each candidate whether it reaches the bounds of the query; empty if there are none.
+    passes: Vec<bool>,
 }
 
 /// What a variable has to equal.
@@ -67,6 +70,7 @@ impl<'u> NodeChoice<'u> {
     pub fn run(
         query: &Query,
         parts: &Parts,
+        values: &Values,
         left: Option<&'u Tuple>,
         right: &'u Tuple,
         purse: &mut Purse,
@@ -83,7 +87,7 @@ impl<'u> NodeChoice<'u> {
             chosen: Vec::new(),
             ranks: Vec::new(),
         };
-        let results = node_choice.results(query, parts);
+        let results = node_choice.results(query, parts, values);
         let is_paid = purse.charge(payer.clone(), node_choice.cost);
         if results.is_none() {
             purse.charge(payer, node_choice.missing);
@@ -91,9 +95,9 @@ impl<'u> NodeChoice<'u> {
         results.filter(|_| is_paid)
     }
 
-    fn results(&mut self, query: &Query, parts: &Parts) -> Option<Vec<Given>> {
+    fn results(&mut self, query: &Query, parts: &Parts, values: &Values) -> Option<Vec<Given>> {
         self.charge(NODE_CHOICE)?;
-        if !self.prepare(query, parts)? {
+        if !self.prepare(query, parts, values)? {
             return Some(Vec::new());
         }
         self.chosen = vec![0; self.variables.len()];
@@ -153,7 +157,7 @@ impl<'u> NodeChoice<'u> {
     }
 
     /// Makes the variables; false if one has no node at all.
-    fn prepare(&mut self, query: &Query, parts: &Parts) -> Option<bool> {
+    fn prepare(&mut self, query: &Query, parts: &Parts, values: &Values) -> Option<bool> {
         let mut numbers: HashMap<(bool, DefinitionId), usize, FixedState> = HashMap::default();
         let mut outputs: HashMap<(bool, DefinitionId), usize, FixedState> = HashMap::default();
         for (at, output) in query.key.outputs.iter().enumerate() {
@@ -172,8 +176,29 @@ impl<'u> NodeChoice<'u> {
                 }
                 let output = outputs.get(&(is_left, *definition)).copied();
                 numbers.insert((is_left, *definition), self.variables.len());
-                self.variables.push(Variable { is_left, parent, output, candidates, equal: Vec::new() });
+                self.variables.push(Variable {
+                    is_left,
+                    parent,
+                    output,
+                    candidates,
+                    equal: Vec::new(),
+                    passes: Vec::new(),
+                });
             }
+        }
+        for bound in &query.key.bounds {
+            let (is_left, operand) = (bound.dimension.is_left, bound.dimension.operand);
+            // The bounds of roots have been checked when the query was found.
+            let Some(at) = numbers.get(&(is_left, parts.operands[operand].definition)) else { continue };
+            let (tuple, candidates) = (self.tuple(is_left), self.variables[*at].candidates.clone());
+            self.charge(2 + 2 * candidates.len() as u64)?;
+            let mut passes = vec![false; candidates.len()];
+            for cell in tuple.cells_of(operand).filter(|cell| candidates.contains(&cell.binding)) {
+                let place = (cell.binding - candidates.start) as usize;
+                let has_passed = self.variables[*at].passes.get(place).is_none_or(|passed| *passed);
+                passes[place] = has_passed && measure_of(cell, values) >= bound.least;
+            }
+            self.variables[*at].passes = passes;
         }
         for edge in &query.key.edges {
             let edge = &parts.edges[*edge];
@@ -309,9 +334,13 @@ impl<'u> NodeChoice<'u> {
         place(&|parent| parent < above)..place(&|parent| parent <= above)
     }
 
-    /// Whether a node equals what is chosen.
+    /// Whether a node reaches its bounds and equals what is chosen.
     fn fits(&self, at: usize, place: u32) -> bool {
-        self.variables[at].equal.iter().all(|Equality { other, columns }| {
+        let Variable { candidates, equal, passes, .. } = &self.variables[at];
+        if passes.get((place - candidates.start) as usize) == Some(&false) {
+            return false;
+        }
+        equal.iter().all(|Equality { other, columns }| {
             let other_place = match other {
                 None => 0,
                 Some(other) if self.ranks[*other] < self.ranks[at] => self.chosen[*other],

@@ -2,16 +2,17 @@
 //!
 //! A *source* is the root of a pattern on a stream; a document has one *tuple* for each node that it selects. A
 //! *definition* is a pattern node below it, a path from its parent's node. An *operand* is a definition's value under a
-//! function, and an *edge* is an equality of two operands, one left and one right of an operator. Queries share all of
+//! function or its measure for a threshold, and an *edge* is an equality of two operands, one left and one right of an operator. Queries share all of
 //! these, so a document is taken apart once for all of them.
 
+use super::bounds::BoundIndex;
 use super::paths::PathId;
 use super::shared::{SharedMap, SharedSlab};
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Number of a source.
 pub type SourceId = u32;
@@ -55,23 +56,30 @@ pub struct Source {
     pub right: BTreeMap<i64, u32>,
     /// How many `FOLLOWED BY`s have it right.
     pub followers: u32,
+    /// Queries that have bounds on its measures, sorted. They are in none of the fields above.
+    pub bounded: Vec<QueryId>,
+    /// The same by their bounds, once a document has asked for them.
+    pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
     users: u32,
 }
 
-impl Source {
-    /// The last watermark at which a tuple of this time may find a partner; None: there is no end.
-    pub fn needed_until(&self, time: i64) -> Option<i64> {
-        let window = self.left.last_key_value().into_iter().chain(self.right.last_key_value()).map(|(w, _)| *w).max();
-        match window {
-            Some(i64::MAX) => None,
-            Some(window) => Some(time.saturating_add(window)),
-            None => Some(time.saturating_sub(1)),
-        }
-    }
+/// The queries that have bounds on the measures of a source.
+#[derive(Debug)]
+pub(super) struct BoundedReaders {
+    /// Those of one block.
+    pub(super) singles: BoundIndex<QueryId>,
+    /// The others, each with how long it needs a tuple as its window.
+    pub(super) pairs: BoundIndex<()>,
+}
 
-    /// Whether its tuples can find a partner that comes after them.
-    pub fn is_kept(&self) -> bool {
-        !self.left.is_empty() || !self.right.is_empty() || self.followers > 0
+/// How long a tuple right of a `FOLLOWED BY` is needed: as long as an earlier document is not late.
+pub(super) const AS_FOLLOWER: i64 = -1;
+
+impl Source {
+    /// How long after its timestamp the queries without bounds need a tuple; None if none does.
+    pub(super) fn longest_window(&self) -> Option<i64> {
+        let windows = self.left.last_key_value().into_iter().chain(self.right.last_key_value());
+        windows.map(|(window, _)| *window).chain((self.followers > 0).then_some(AS_FOLLOWER)).max()
     }
 }
 
@@ -102,9 +110,20 @@ pub struct Definition {
     pub from_root: Option<PathId>,
     /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
     pub is_listed: bool,
+    /// The smallest bound that any of its queries has had, for each threshold from the root's path down to its own.
+    pub loosest: Vec<i64>,
     /// Its place among the definitions of its source.
     place: u32,
     users: u32,
+}
+
+/// What an operand reads of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Reading {
+    /// Its string-value under a function.
+    Text(Normal),
+    /// Its measure for the threshold with this number in the definition's path.
+    Measure(u32),
 }
 
 /// An operand.
@@ -112,8 +131,8 @@ pub struct Definition {
 pub struct Operand {
     /// Whose value.
     pub definition: DefinitionId,
-    /// Under which function.
-    pub normal: Normal,
+    /// Which value.
+    pub reading: Reading,
     /// Edges that it is left in, by the operand right in them.
     pub as_left: HashMap<OperandId, EdgeId, FixedState>,
     /// Edges that it is right in, by the operand left in them.
@@ -151,7 +170,7 @@ pub struct Parts {
     pub edges: SharedSlab<Edge>,
     source_ids: SharedMap<SourceKind, SourceId>,
     definition_ids: SharedMap<DefinitionKey, DefinitionId>,
-    operand_ids: SharedMap<(DefinitionId, Normal), OperandId>,
+    operand_ids: SharedMap<(DefinitionId, Reading), OperandId>,
 }
 
 impl Parts {
@@ -170,6 +189,8 @@ impl Parts {
             left: BTreeMap::new(),
             right: BTreeMap::new(),
             followers: 0,
+            bounded: Vec::new(),
+            by_bounds: OnceLock::new(),
             users: 1,
         });
         self.source_ids.insert_mut(kind, id);
@@ -194,6 +215,7 @@ impl Parts {
             operands: Vec::new(),
             from_root,
             is_listed: false,
+            loosest: Vec::new(),
             place,
             users: 1,
         });
@@ -202,21 +224,33 @@ impl Parts {
         id
     }
 
+    /// Lowers the loosest bounds of a definition to these. Gives whether its filter is outdated by that.
+    pub fn loosen(&mut self, id: DefinitionId, bounds: &[i64]) -> bool {
+        let loosest = &self.definitions[id].loosest;
+        if loosest.len() == bounds.len() && loosest.iter().zip(bounds).all(|(known, new)| known <= new) {
+            return false;
+        }
+        let definition = &mut self.definitions[id];
+        definition.loosest.resize(bounds.len(), i64::MAX);
+        definition.loosest.iter_mut().zip(bounds).for_each(|(known, new)| *known = *new.min(known));
+        std::mem::take(&mut definition.is_listed)
+    }
+
     /// The operand, one more user counted.
-    pub fn operand(&mut self, definition: DefinitionId, normal: Normal) -> OperandId {
-        if let Some(id) = self.operand_ids.get(&(definition, normal)) {
+    pub fn operand(&mut self, definition: DefinitionId, reading: Reading) -> OperandId {
+        if let Some(id) = self.operand_ids.get(&(definition, reading)) {
             self.operands[*id].users += 1;
             return *id;
         }
         let id = self.operands.insert(Operand {
             definition,
-            normal,
+            reading,
             as_left: HashMap::default(),
             as_right: HashMap::default(),
             users: 1,
         });
         self.definitions[definition].operands.push(id);
-        self.operand_ids.insert_mut((definition, normal), id);
+        self.operand_ids.insert_mut((definition, reading), id);
         id
     }
 
@@ -249,9 +283,9 @@ impl Parts {
         let operand = &mut self.operands[id];
         operand.users -= 1;
         if operand.users == 0 {
-            let (definition, normal) = (operand.definition, operand.normal);
+            let (definition, reading) = (operand.definition, operand.reading);
             self.operands.remove(id);
-            self.operand_ids.remove_mut(&(definition, normal));
+            self.operand_ids.remove_mut(&(definition, reading));
             self.definitions[definition].operands.retain(|other| *other != id);
         }
     }

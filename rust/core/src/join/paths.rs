@@ -1,7 +1,8 @@
 //! The paths of pattern nodes, compiled once each.
 
 use super::shared::{SharedMap, SharedSlab, SharedSymbols};
-use crate::xpath::ast::{Cell, Constant, ConstantRef, ExprId, Query};
+use super::thresholds::{Threshold, thresholds_of};
+use crate::xpath::ast::{Cell, Constant, ConstantRef, Expr, ExprId, NONE, PathStart, Query, QueryBuilder, Step};
 use crate::xpath::display::query_text;
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::{Parser, StaticContext};
@@ -10,12 +11,16 @@ use std::sync::Arc;
 /// Number of a path.
 pub type PathId = u32;
 
-/// A compiled path.
+/// Follows the text of a path with thresholds, in which these are zero. Saved states name paths by their text.
+const ANY_THRESHOLD: &str = " (any threshold)";
+
+/// A compiled path. Paths that differ only in their thresholds are one.
 #[derive(Debug)]
 pub struct CompiledPath {
     cells: Box<[Cell]>,
     root: ExprId,
     constants: Box<[Constant]>,
+    pub(super) thresholds: Box<[Threshold]>,
     /// Its canonical text with the prefixes of [`Paths::prefixes`]: equal paths have equal ones.
     pub text: Arc<str>,
 }
@@ -31,9 +36,13 @@ impl CompiledPath {
         (&self.cells, self.root, &self.constants)
     }
 
-    /// Its constants.
-    pub fn constants(&self) -> Vec<ConstantRef<'_>> {
-        self.constants.iter().map(Constant::as_ref).collect()
+    /// Its constants, with thresholds that have these bounds.
+    pub fn constants(&self, bounds: &[i64]) -> Vec<ConstantRef<'_>> {
+        let mut constants: Vec<ConstantRef<'_>> = self.constants.iter().map(Constant::as_ref).collect();
+        for (threshold, bound) in self.thresholds.iter().zip(bounds) {
+            constants[threshold.slot as usize] = ConstantRef::Number(threshold.constant(*bound));
+        }
+        constants
     }
 }
 
@@ -51,14 +60,21 @@ pub struct Paths {
     contexts: SharedMap<Bindings, u32>,
     /// A prefix for each namespace that subscriptions have named.
     prefixes: Vec<(String, String)>,
+    /// Whether thresholds stay in the paths, like other constants.
+    is_as_written: bool,
 }
 
 impl Paths {
-    /// The number of a path.
+    /// Paths that have no thresholds as parameters.
+    pub(super) fn as_written() -> Paths {
+        Paths { is_as_written: true, ..Paths::default() }
+    }
+
+    /// The number of a path, and the bounds of its thresholds.
     ///
     /// # Errors
     /// If it is no XPath 1.0 expression that the context admits.
-    pub fn intern(&mut self, text: &str, context: &StaticContext<'_>) -> Result<PathId, XPathError> {
+    pub fn intern(&mut self, text: &str, context: &StaticContext<'_>) -> Result<(PathId, Vec<i64>), XPathError> {
         let namespaces: Bindings =
             context.namespaces.iter().map(|(prefix, uri)| ((*prefix).into(), (*uri).into())).collect();
         let known = self.contexts.get(&namespaces).copied();
@@ -73,25 +89,33 @@ impl Paths {
         }
         let key = (context_number, Box::from(text));
         if let Some(known) = self.as_written.get(&key) {
-            return Ok(*known);
+            return Ok((*known, Vec::new()));
         }
         let mut parser = Parser::default();
         let parsed = parser.parse(text, context, &mut self.symbols)?;
-        let constants: Vec<ConstantRef<'_>> = parsed.constants().iter().map(Constant::as_ref).collect();
+        let thresholds = if self.is_as_written { Vec::new() } else { thresholds_of(parsed.query(), parsed.root) };
+        let bounds: Vec<i64> = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
+        let mut constants = parsed.constants().to_vec();
+        thresholds.iter().for_each(|threshold| constants[threshold.slot as usize] = Constant::Number(0.0));
+        let borrowed: Vec<ConstantRef<'_>> = constants.iter().map(Constant::as_ref).collect();
         let prefixes: Vec<(&str, &str)> = self.prefixes.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
-        let canonical: Arc<str> = query_text(parsed.query(), &constants, &self.symbols, Some(&prefixes)).into();
+        let text = query_text(parsed.query(), &borrowed, &self.symbols, Some(&prefixes));
+        let canonical: Arc<str> = (text + suffix(&thresholds)).into();
         let id = self.by_text.get(&canonical).copied().unwrap_or_else(|| {
             let id = self.compiled.insert(CompiledPath {
                 cells: parsed.cells().into(),
                 root: parsed.root,
-                constants: parsed.constants().into(),
+                constants: constants.into(),
+                thresholds: thresholds.into(),
                 text: canonical.clone(),
             });
             self.by_text.insert_mut(canonical, id);
             id
         });
-        self.as_written.insert_mut(key, id);
-        Ok(id)
+        if bounds.is_empty() {
+            self.as_written.insert_mut(key, id);
+        }
+        Ok((id, bounds))
     }
 
     /// A path.
@@ -107,13 +131,43 @@ impl Paths {
     /// A path's text with namespaces in place of prefixes: the same in every population.
     pub fn full_text(&self, id: PathId) -> String {
         let path = self.get(id);
-        query_text(path.query(), &path.constants(), &self.symbols, None)
+        query_text(path.query(), &path.constants(&[]), &self.symbols, None) + suffix(&path.thresholds)
+    }
+
+    /// One path of several, each of which starts from the nodes of the one before, and the first from the document.
+    /// `bounds` are those of all their thresholds. Its root is its last cell.
+    pub(super) fn joined(&self, paths: &[PathId], mut bounds: &[i64]) -> (Vec<Cell>, Vec<Constant>) {
+        let mut builder = QueryBuilder::default();
+        let mut steps: Vec<Step> = Vec::new();
+        for path in paths.iter().map(|id| self.get(*id)) {
+            let (cells, slots) = (builder.cells.len() as u32, builder.constants.len() as u32);
+            let moved = |cell: &Cell| cell.map_references(|id| id + cells).map_slot(|slot| slot + slots);
+            builder.cells.extend(path.cells.iter().map(moved));
+            builder.constants.extend_from_slice(&path.constants);
+            let (own, rest) = bounds.split_at(path.thresholds.len());
+            bounds = rest;
+            for (threshold, bound) in path.thresholds.iter().zip(own) {
+                builder.constants[(slots + threshold.slot) as usize] = Constant::Number(threshold.constant(*bound));
+            }
+            let query = builder.query(path.root + cells);
+            let Expr::Path(_, first) = query.expr(query.root) else { unreachable!("a pattern node has a path") };
+            steps.extend(query.steps(first));
+        }
+        let first = steps.into_iter().rev().fold(NONE, |next, step| builder.step(Step { next, ..step }));
+        let root = builder.expr(Expr::Path(PathStart::Root, first));
+        let mut cells = Vec::new();
+        builder.query(root).extract(&mut cells);
+        (cells, builder.constants)
     }
 
     /// The prefixes in canonical texts, and their namespaces.
     pub fn prefixes(&self) -> &[(String, String)] {
         &self.prefixes
     }
+}
+
+fn suffix(thresholds: &[Threshold]) -> &'static str {
+    if thresholds.is_empty() { "" } else { ANY_THRESHOLD }
 }
 
 /// The path from where `above` starts to where `below` leads, which starts from the nodes of `above`.
@@ -132,9 +186,9 @@ mod tests {
     fn equal_paths_are_one_whatever_their_prefixes() {
         let mut paths = Paths::default();
         let context = |namespaces| StaticContext { namespaces, ..StaticContext::default() };
-        let a = paths.intern(".//a:x[@k = 'v']/text()", &context(&[("a", "urn:a")])).unwrap();
-        let b = paths.intern("descendant::b:x [ @k='v' ]/text()", &context(&[("b", "urn:a")])).unwrap();
-        let c = paths.intern(".//b:x[@k = 'v']/text()", &context(&[("b", "urn:b")])).unwrap();
+        let a = paths.intern(".//a:x[@k = 'v']/text()", &context(&[("a", "urn:a")])).unwrap().0;
+        let b = paths.intern("descendant::b:x [ @k='v' ]/text()", &context(&[("b", "urn:a")])).unwrap().0;
+        let c = paths.intern(".//b:x[@k = 'v']/text()", &context(&[("b", "urn:b")])).unwrap().0;
         assert_eq!((a == b, a == c), (true, false));
         let text = &paths.get(a).text;
         assert_eq!(&**text, ".//n0:x[@k = \"v\"]/text()");

@@ -3,12 +3,17 @@
 //! Whoever changes one changes a copy, which costs little because copies share what is equal, while others go on with
 //! the population that they began with.
 
+use super::bounds::{Bound, BoundIndex, Dimension, Measures};
 use super::compile::{Blocks, Compiled, NO_PATH, found, pair, single};
-use super::parts::{DefinitionId, OperandId, Parts, QueryId, SourceKind};
-use super::paths::Paths;
-use super::query::{Held, Output, Query, Shape, Subscription, SubscriptionId};
+use super::parts::{
+    AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
+};
+use super::paths::{PathId, Paths};
+use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId};
 use super::shared::{SharedMap, SharedSlab, add_sorted, remove_sorted};
 use super::trie::SetTrie;
+use super::tuple::Tuple;
+use super::values::Values;
 use crate::document::Document;
 use crate::index;
 use crate::index::SegmentBuilder;
@@ -22,6 +27,7 @@ use crate::xpath::symbols::SymbolTable;
 use crate::xscl::ast::{JoinQuery, NodeAt, OperatorKind, Select};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -76,9 +82,11 @@ pub struct Population {
     parts: Parts,
     paths: Paths,
     queries: SharedSlab<Query>,
-    query_ids: SharedMap<super::query::QueryKey, QueryId>,
+    query_ids: SharedMap<QueryKey, QueryId>,
     trie: SetTrie,
     joins: usize,
+    /// How many queries have bounds.
+    bounded: usize,
     publishers: usize,
     subscriptions: SharedSlab<Subscription>,
     ids: SharedMap<Arc<str>, SubscriptionId>,
@@ -92,7 +100,7 @@ pub struct Population {
     listed: Listed,
     /// Definitions that have no filter yet.
     wanted: Vec<DefinitionId>,
-    /// Definitions that are gone and still have a filter.
+    /// Definitions that have a filter which is outdated, or that are gone and still have one.
     unlisted: Vec<DefinitionId>,
     matcher: Arc<Inverted>,
 }
@@ -130,6 +138,7 @@ impl Population {
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
             joins: 0,
+            bounded: 0,
             publishers: 0,
             subscriptions: SharedSlab::default(),
             ids: SharedMap::default(),
@@ -142,6 +151,21 @@ impl Population {
             unlisted: Vec::new(),
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
         }
+    }
+
+    /// An empty population in which thresholds stay in the paths of blocks, for subscriptions that were registered before.
+    pub(super) fn as_written(cost_limit: u64) -> Population {
+        Population { paths: Paths::as_written(), ..Population::new(QueryLimits::STORED, cost_limit) }
+    }
+
+    /// The same subscriptions with their thresholds in the paths, for those who know nothing of bounds.
+    pub fn without_bounds(&self) -> Cow<'_, Population> {
+        if !self.has_thresholds() {
+            return Cow::Borrowed(self);
+        }
+        let mut written = Population::as_written(self.cost_limit());
+        written.register(self.subscriptions.iter().map(|(_, subscription)| subscription.registration()));
+        Cow::Owned(written)
     }
 
     /// The same population, with other limits for the queries added from now on.
@@ -172,6 +196,40 @@ impl Population {
     /// Whether any query has the operator `JOIN`.
     pub fn has_joins(&self) -> bool {
         self.joins > 0
+    }
+
+    /// Whether any block has a threshold.
+    pub(super) fn has_thresholds(&self) -> bool {
+        self.bounded > 0
+    }
+
+    /// The queries that have bounds on the measures of a source; None if there are none.
+    pub(super) fn bounded_readers(&self, id: SourceId) -> Option<&BoundedReaders> {
+        let source = self.parts.sources.get(id).filter(|source| !source.bounded.is_empty())?;
+        Some(source.by_bounds.get_or_init(|| {
+            let keys = || source.bounded.iter().map(|query| (*query, &self.queries[*query].key));
+            let singles = keys().filter(|(_, key)| key.left.is_none());
+            let singles = BoundIndex::new(singles.map(|(query, key)| (query, 0, key.bounds.iter().copied())));
+            let sides =
+                keys().flat_map(|(_, key)| [(key, true, key.left), (key, false, key.left.and(Some(key.right)))]);
+            let own = sides.filter(|(key, is_left, side)| *side == Some(id) && !key.bounds_of(*is_left).is_empty());
+            let pairs = BoundIndex::new(own.map(|(key, is_left, _)| {
+                let window = if is_left || key.kind == OperatorKind::Join { key.window } else { AS_FOLLOWER };
+                let alone =
+                    |bound: &Bound| Bound { dimension: Dimension { is_left: false, ..bound.dimension }, ..*bound };
+                ((), window, key.bounds_of(is_left).iter().map(alone))
+            }));
+            Arc::new(BoundedReaders { singles, pairs })
+        }))
+    }
+
+    /// The last watermark at which a tuple may find a partner (`i64::MAX`: there is no end); None if no query needs it.
+    pub(super) fn needed_until(&self, tuple: &Tuple, values: &Values) -> Option<i64> {
+        let bounded = self
+            .bounded_readers(tuple.source)
+            .and_then(|readers| readers.pairs.longest_window(&Measures::of(tuple, None, &self.parts, values)));
+        let window = self.parts.sources.get(tuple.source)?.longest_window().max(bounded)?;
+        Some(if window == i64::MAX { window } else { tuple.time.saturating_add(window) })
     }
 
     /// The subscriptions.
@@ -227,9 +285,14 @@ impl Population {
         self.version
     }
 
+    /// The definitions as filters, named by their numbers.
+    pub(super) fn filters(&self) -> Arc<Snapshot> {
+        self.listed.current(&self.filters)
+    }
+
     /// What taking documents apart needs; one for each thread.
     pub fn worker(&self) -> Worker {
-        let snapshot = self.listed.current(&self.filters);
+        let snapshot = self.filters();
         Worker { caches: self.matcher.worker(&snapshot), snapshot }
     }
 
@@ -324,7 +387,7 @@ impl Population {
         if let Some(stream) = &publish {
             self.check_cycle(&id, stream, &reads)?;
         }
-        let steps = self.steps(&parsed, stream.as_ref(), &namespaces)?;
+        let steps = self.steps(&parsed, stream.as_ref(), &namespaces, &mut |_| {})?;
         self.remove(&id);
         let shape = match parsed.select {
             Select::Roots => Shape::Roots,
@@ -395,11 +458,22 @@ impl Population {
         }
     }
 
+    /// Compiles a subscription that was registered before, and gives the parts of each step in the order of its text.
+    pub(super) fn parts_of(&mut self, registration: &Registration) -> Vec<Held> {
+        let Registration { parsed, stream, namespaces, .. } = registration;
+        let mut parts = Vec::new();
+        let steps = self.steps(parsed, stream.as_ref(), namespaces, &mut |held| parts.push(held.clone()));
+        steps.expect("a query that was compiled before");
+        parts
+    }
+
+    /// The queries of a subscription; `each` sees the parts of each of them.
     fn steps(
         &mut self,
         parsed: &JoinQuery,
         stream: Option<&Arc<str>>,
         namespaces: &Arc<[(String, String)]>,
+        each: &mut dyn FnMut(&Held),
     ) -> Result<Vec<QueryId>, XPathError> {
         let borrowed: Vec<(&str, &str)> = namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         // The pieces were within the limits; put together they may be longer.
@@ -419,12 +493,19 @@ impl Population {
             }
             held.push(own);
         }
+        for (definition, bounds) in tuples.iter().flat_map(|tuple| &tuple.ways) {
+            if self.parts.loosen(*definition, bounds) {
+                self.unlisted.push(*definition);
+                self.wanted.push(*definition);
+            }
+        }
         let mut held = held.into_iter();
         let mut tuples = tuples.into_iter();
         let (Some(mut left), Some(mut own)) = (tuples.next(), held.next()) else { return Ok(Vec::new()) };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
             let compiled = single(&left, &blocks.outputs(), &self.parts, own);
+            each(&compiled.held);
             steps.push(self.step(compiled));
             return Ok(steps);
         }
@@ -433,10 +514,12 @@ impl Population {
             let given: Vec<NodeAt> = if is_last { blocks.outputs() } else { blocks.needed_after(number) };
             own.sources.extend(more.sources);
             own.definitions.extend(more.definitions);
+            own.operands.extend(more.operands);
             let queries = &self.queries;
             let outputs_of = |query: QueryId| -> Vec<Output> { queries[query].key.outputs.to_vec() };
             let compiled =
                 pair(operator, &left, &right, &given, &mut self.parts, &outputs_of, std::mem::take(&mut own));
+            each(&compiled.held);
             let query = self.step(compiled);
             steps.push(query);
             if !is_last {
@@ -472,23 +555,43 @@ impl Population {
             users: 1,
         };
         let id = self.queries.insert(query);
-        match key.left {
-            None => add_sorted(&mut self.parts.sources[key.right].singles, id),
-            Some(left) => {
-                self.trie.insert(&key.edges, id);
-                *self.parts.sources[left].left.entry(key.window).or_default() += 1;
-                let right = &mut self.parts.sources[key.right];
-                match key.kind {
-                    OperatorKind::Join => {
-                        self.joins += 1;
-                        *right.right.entry(key.window).or_default() += 1;
-                    }
-                    OperatorKind::FollowedBy => right.followers += 1,
-                }
-            }
+        if key.left.is_some() {
+            self.trie.insert(&key.edges, id);
         }
+        self.count_reader(id, &key, true);
         self.query_ids.insert_mut(key, id);
         id
+    }
+
+    /// Notes at its sources that a query reads them, or that it does no longer.
+    fn count_reader(&mut self, id: QueryId, key: &QueryKey, is_added: bool) {
+        let change = if is_added { 1 } else { -1 };
+        let list = if is_added { add_sorted } else { remove_sorted };
+        let count = |windows: &mut BTreeMap<i64, u32>| {
+            let count = windows.entry(key.window).or_default();
+            *count = count.wrapping_add_signed(change);
+            if *count == 0 {
+                windows.remove(&key.window);
+            }
+        };
+        let is_join = key.left.is_some() && key.kind == OperatorKind::Join;
+        self.joins = self.joins.wrapping_add_signed(isize::from(is_join) * change as isize);
+        self.bounded = self.bounded.wrapping_add_signed(isize::from(!key.bounds.is_empty()) * change as isize);
+        for (is_left, source) in key.left.map(|left| (true, left)).into_iter().chain([(false, key.right)]) {
+            let source: &mut Source = &mut self.parts.sources[source];
+            if !key.bounds_of(is_left).is_empty() {
+                list(&mut source.bounded, id);
+                source.by_bounds.take();
+            } else if key.left.is_none() {
+                list(&mut source.singles, id);
+            } else if is_left {
+                count(&mut source.left);
+            } else if is_join {
+                count(&mut source.right);
+            } else {
+                source.followers = source.followers.wrapping_add_signed(change);
+            }
+        }
     }
 
     /// Ends a change: makes filters of new definitions, and takes away those of definitions that are gone.
@@ -505,15 +608,21 @@ impl Population {
         for id in wanted {
             // Some may have gone again with the subscription that was replaced.
             let Some(definition) = self.parts.definitions.get(id) else { continue };
-            let Some(path) = definition.from_root.filter(|_| !definition.is_listed) else { continue };
+            if definition.from_root.is_none() || definition.is_listed {
+                continue;
+            }
+            let way = std::iter::successors(Some(definition), |at| self.parts.definitions.get(at.key.parent?));
+            let mut paths: Vec<PathId> = way.map(|at| at.key.path).collect();
+            paths.reverse();
+            let (cells, constants) = self.paths.joined(&paths, &definition.loosest);
             let source = definition.key.source;
             self.parts.definitions[id].is_listed = true;
             let SourceKind::Pattern { stream, .. } = &self.parts.sources[source].kind else { continue };
-            let (cells, root, constants) = self.paths.get(path).parts();
             let known = self.paths.symbols();
             let mut own = |cell: &Cell| cell.map_symbol(|symbol| builder.symbols().intern(known.resolve(symbol)));
             let cells: Vec<Cell> = cells.iter().map(&mut own).collect();
-            let inserted = builder.insert(&id.to_string(), stream.as_deref(), &cells, root, constants);
+            let inserted =
+                builder.insert(&id.to_string(), stream.as_deref(), &cells, cells.len() as u32 - 1, &constants);
             inserted.expect("as many pattern nodes as one index can number");
         }
         let gone: Vec<String> = self.unlisted.drain(..).map(|id| id.to_string()).collect();
@@ -550,32 +659,15 @@ impl Population {
         }
         let Some(query) = self.queries.remove(id) else { return };
         let key = &query.key;
-        let less = |windows: &mut BTreeMap<i64, u32>| {
-            if let Some(count) = windows.get_mut(&key.window) {
-                *count -= 1;
-                if *count == 0 {
-                    windows.remove(&key.window);
-                }
-            }
-        };
-        match key.left {
-            None => remove_sorted(&mut self.parts.sources[key.right].singles, id),
-            Some(left) => {
-                self.trie.remove(&key.edges, id);
-                less(&mut self.parts.sources[left].left);
-                match key.kind {
-                    OperatorKind::Join => {
-                        self.joins -= 1;
-                        less(&mut self.parts.sources[key.right].right);
-                    }
-                    OperatorKind::FollowedBy => self.parts.sources[key.right].followers -= 1,
-                }
-                if let SourceKind::Found(before) = self.parts.sources[left].kind {
-                    // Gone with its last reader; a query before it may go on for others.
-                    if self.parts.sources[left].left.is_empty() && self.queries.get(before).is_some() {
-                        self.queries[before].found = None;
-                    }
-                }
+        self.count_reader(id, key, false);
+        if let Some(left) = key.left {
+            self.trie.remove(&key.edges, id);
+            // Gone with its last reader; a query before it may go on for others.
+            if let SourceKind::Found(before) = self.parts.sources[left].kind
+                && self.parts.sources[left].left.is_empty()
+                && self.queries.get(before).is_some()
+            {
+                self.queries[before].found = None;
             }
         }
         self.query_ids.remove_mut(key);

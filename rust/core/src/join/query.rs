@@ -1,8 +1,13 @@
 //! Queries: what subscriptions ask of pairs of tuples, equal ones once.
 
+use super::bounds::Bound;
 use super::parts::{DefinitionId, EdgeId, OperandId, SourceId};
+use super::population::Registration;
 use crate::transform::program::Standalone;
+use crate::xpath::parser::QueryLimits;
+use crate::xquery::parser::StaticContext;
 use crate::xscl::ast::OperatorKind;
+use crate::xscl::parser::parse;
 use std::sync::Arc;
 
 /// Number of a subscription.
@@ -23,6 +28,16 @@ pub struct QueryKey {
     pub right: SourceId,
     /// The nodes that are given out.
     pub outputs: Box<[Output]>,
+    /// What the thresholds in its blocks ask, sorted.
+    pub bounds: Box<[Bound]>,
+}
+
+impl QueryKey {
+    /// The bounds on the tuple left of the operator, or on the other.
+    pub fn bounds_of(&self, is_left: bool) -> &[Bound] {
+        let (right, left) = self.bounds.split_at(self.bounds.partition_point(|bound| !bound.dimension.is_left));
+        if is_left { left } else { right }
+    }
 }
 
 /// A node that a query gives out.
@@ -116,6 +131,19 @@ impl Subscription {
     /// What it asks, as it was given: equal for equal subscriptions.
     pub fn identity(&self) -> Vec<u8> {
         format!("{:?}", (&self.query, &self.namespaces, &self.stream)).into_bytes()
+    }
+
+    /// What it was registered by, parsed once more.
+    pub(super) fn registration(&self) -> Registration {
+        let namespaces: Vec<(&str, &str)> = self.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
+        let parsed = parse(&self.query, &StaticContext { namespaces: &namespaces, limits: QueryLimits::STORED });
+        Registration {
+            id: self.id.clone(),
+            query: self.query.clone(),
+            namespaces: self.namespaces.clone(),
+            stream: self.stream.clone(),
+            parsed: parsed.expect("a query that was parsed before"),
+        }
     }
 
     /// The number of the query whose results it gets.

@@ -8,6 +8,7 @@ use super::population::Population;
 use super::publish::Message;
 use super::state::{State, name_hash};
 use super::tuple::{Cell, NOT_POSTED, Part, Tuple};
+use super::upgrade::{Merger, Upgrade};
 use super::witnesses::{Binding, RootText, UnitWitness, Witness, Witnesses};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use foldhash::fast::FixedState;
@@ -15,11 +16,15 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN2";
-/// The same content, without a checksum before it.
+const MAGIC: &[u8; 8] = b"SDXJOIN3";
+/// The same layout, but the thresholds of blocks are part of the paths that it names, see [`Upgrade`].
+const AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
+/// The same content as that, without a checksum before it.
 const UNCHECKED: &[u8; 8] = b"SDXJOIN1";
+/// The seed of the checksum, so that a damaged mark does not pass for [`AS_WRITTEN`], whose seed is zero.
+const SEED: u64 = 3;
 const CHECKSUM_BYTES: usize = 16;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
@@ -228,7 +233,7 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     values.order.iter().for_each(|id| out.block(state.values.key(*id)));
     out.bytes.extend(body.bytes);
     let (head, content) = out.bytes.split_at_mut(MAGIC.len() + CHECKSUM_BYTES);
-    head[MAGIC.len()..].copy_from_slice(&xxh3_128(content).to_le_bytes());
+    head[MAGIC.len()..].copy_from_slice(&xxh3_128_with_seed(content, SEED).to_le_bytes());
     out.bytes
 }
 
@@ -237,15 +242,16 @@ fn checked(bytes: &[u8]) -> Read<&[u8]> {
     if let Some(content) = bytes.strip_prefix(UNCHECKED) {
         return Ok(content);
     }
-    let Some(rest) = bytes.strip_prefix(MAGIC) else {
+    let Some(rest) = bytes.strip_prefix(MAGIC).or_else(|| bytes.strip_prefix(AS_WRITTEN)) else {
         return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
             "this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it"
         } else {
             "this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)"
         }));
     };
+    let seed = if bytes.starts_with(MAGIC) { SEED } else { 0 };
     match rest.split_at_checked(CHECKSUM_BYTES) {
-        Some((checksum, content)) if xxh3_128(content).to_le_bytes() == checksum => Ok(content),
+        Some((checksum, content)) if xxh3_128_with_seed(content, seed).to_le_bytes() == checksum => Ok(content),
         _ => Err(Malformed("the saved state of joins is damaged or cut off: its checksum does not match its content")),
     }
 }
@@ -299,8 +305,11 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
     let since: HashMap<&str, (&[u8], u64), FixedState> =
         known.into_iter().map(|(id, identity, since)| (id, (identity, since))).collect();
-    let mut names = Names::new(population);
-    let parts = population.parts();
+    let upgrade = if bytes.starts_with(MAGIC) { None } else { Upgrade::new(population) };
+    let named = upgrade.as_ref().map_or(&*population, |upgrade| &upgrade.written);
+    let mut merger = Merger::default();
+    let mut names = Names::new(named);
+    let parts = named.parts();
     let name = |reader: &mut Reader<'_>| -> Read<Name> { reader.take(32)?.try_into().map_err(|_| Malformed("a name")) };
     let by_name: HashMap<Name, u32, FixedState> = parts.sources.iter().map(|(id, _)| (names.source(id), id)).collect();
     let sources = reader.list(|reader| Ok(by_name.get(&name(reader)?).copied()))?;
@@ -364,8 +373,14 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
             return Err(Malformed("a tuple refers to nothing").into());
         }
         if let Some(source) = source {
-            let made = state.restored(population, source, version, time, unit_parts, bindings, cells);
-            state.keep_until(population, made, until);
+            let made = state.restored(named, source, version, time, unit_parts, bindings, cells);
+            match &upgrade {
+                None => _ = state.keep_until(population, made, until),
+                Some(upgrade) if made.bindings[0].definition == parts.sources[source].definitions[0] => {
+                    merger.keep(upgrade, population, state, made, until);
+                }
+                Some(_) => return Err(Malformed("a tuple does not begin with its root").into()),
+            }
         }
     }
     if !reader.is_empty() {

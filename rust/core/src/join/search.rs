@@ -1,6 +1,7 @@
 //! Looks for the nodes of patterns in a document, definition by definition, each with what it may cost.
 
-use super::parts::{DefinitionId, SourceKind};
+use super::bounds::measure_text;
+use super::parts::{DefinitionId, Reading, SourceKind};
 use super::population::{Population, Worker};
 use super::witnesses::{Binding, Published, RootText, UnitWitness, Witness, Witnesses, normalized};
 use crate::document::{Document, NodeId};
@@ -36,6 +37,8 @@ struct Found {
     nodes: Vec<(u32, NodeId)>,
     /// The XML text of each, if they are roots and it is asked for.
     texts: Vec<RootText>,
+    /// The measures of each, one for each threshold of the path.
+    measures: Vec<i64>,
 }
 
 /// Looks for the definitions that a document may have nodes for; `look` says in which order, and what that may cost, and
@@ -142,7 +145,8 @@ impl<'s, 'd> Search<'s, 'd> {
         let population = self.population;
         let Wanted { definition, parent, .. } = self.wanted[at];
         let definition = &population.parts().definitions[definition];
-        let constants = population.paths().get(definition.key.path).constants();
+        let path = population.paths().get(definition.key.path);
+        let constants = path.constants(&definition.loosest[definition.loosest.len() - path.thresholds.len()..]);
         let above = parent.map_or(1, |parent| self.wanted[parent].nodes().len());
         let mut found = Found::default();
         for place in 0..above {
@@ -153,6 +157,11 @@ impl<'s, 'd> Search<'s, 'd> {
                 let bytes = self.document.string_value(node).len() * values;
                 self.charge(NODE + VALUE * values as u64 + (bytes / COPIED_BYTES) as u64)?;
                 found.nodes.push((place as u32, node));
+                for threshold in &path.thresholds {
+                    let measure =
+                        threshold.measure(&mut self.evaluator, path.query(), &constants, node, &mut self.left);
+                    found.measures.push(measure?);
+                }
                 if parent.is_none() {
                     self.charge(ROOT)?;
                 }
@@ -168,7 +177,8 @@ impl<'s, 'd> Search<'s, 'd> {
 
     fn nodes(&mut self, path: u32, constants: &[ConstantRef<'s>], from: NodeRef) -> Option<Vec<NodeRef>> {
         self.charge(PATH)?;
-        let shares = self.wanted.len() > 1;
+        // Definitions with one path may differ in its thresholds.
+        let shares = self.wanted.len() > 1 && self.population.paths().get(path).thresholds.is_empty();
         if shares && let Some(known) = self.remembered.get(&(path, from)) {
             let known = known.clone();
             self.charge(known.len() as u64)?;
@@ -226,15 +236,23 @@ impl<'s, 'd> Search<'s, 'd> {
                 parent: above.as_ref().map_or(0, |(above, start)| start + *parent as usize - above.start) as u32,
                 node: *node,
             }));
-            ranges.push((range, start));
-            for operand in &parts.definitions[own.definition].operands {
-                let normal = parts.operands[*operand].normal;
-                values.extend(bindings[start..].iter().zip(start as u32..).map(|(binding, place)| Witness {
+            let definition = &parts.definitions[own.definition];
+            for operand in &definition.operands {
+                let value = |at: usize, node: NodeId| match parts.operands[*operand].reading {
+                    Reading::Text(normal) => normalized(self.document.string_value(node), normal),
+                    Reading::Measure(number) => {
+                        let measures = own.found.as_ref().map_or(&[][..], |found| &found.measures);
+                        measure_text(measures[at * (measures.len() / own.nodes().len()) + number as usize]).into()
+                    }
+                };
+                let nodes = bindings[start..].iter().zip(start as u32..).zip(range.clone());
+                values.extend(nodes.map(|((binding, place), at)| Witness {
                     operand: *operand,
                     binding: place,
-                    value: normalized(self.document.string_value(binding.node), normal),
+                    value: value(at, binding.node),
                 }));
             }
+            ranges.push((range, start));
         }
         values.sort_by_key(|witness| witness.operand);
         let texts = source[0].found.as_ref().map(|found| &found.texts);

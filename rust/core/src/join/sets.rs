@@ -4,6 +4,7 @@
 //! nodes in them: their *classes*. Both repeat from pair to pair, so that hundreds of thousands of queries are decided
 //! by a look-up. (The paper evaluates a relational query for each template; this goes further, and any template will do.)
 
+use super::bounds::BoundIndex;
 use super::parts::{EdgeId, QueryId, SourceId};
 use super::population::Population;
 use crate::xscl::ast::OperatorKind;
@@ -42,6 +43,8 @@ pub struct Decided {
     pub followed: Vec<PossibleQuery>,
     /// `JOIN`
     pub joined: Vec<PossibleQuery>,
+    /// The same two for queries with bounds, which are in neither list.
+    pub bounded: [BoundIndex<PossibleQuery>; 2],
     /// The largest `since`.
     pub newest: u64,
     /// Whether each of them is satisfied by any pair within its window and tells subscriptions only, each once.
@@ -49,7 +52,13 @@ pub struct Decided {
 }
 
 impl Decided {
-    /// How many queries hold where the right tuple comes so much later, from the front of either list.
+    /// Whether any of the queries has bounds.
+    #[inline]
+    pub fn has_bounds(&self) -> bool {
+        self.bounded.iter().any(|index| !index.is_empty())
+    }
+
+    /// How many queries without bounds hold where the right tuple comes so much later, from the front of either list.
     #[inline]
     pub fn within(&self, after: i64) -> (usize, usize) {
         let apart = after.saturating_abs();
@@ -250,6 +259,7 @@ impl Decisions {
         self.misses += 1;
         let (left_key, right_key) = (&classes.keys[&left], &classes.keys[&right]);
         let mut decided = Decided { is_plain: true, ..Decided::default() };
+        let mut bounded = [Vec::new(), Vec::new()];
         for id in self.queries(population, set) {
             let query = &population.queries()[id];
             let needs_nodes = share(&query.left.sensitive, &left_key.1) || share(&query.right.sensitive, &right_key.1);
@@ -260,6 +270,11 @@ impl Decisions {
             decided.is_plain &=
                 !needs_nodes && query.gives_roots && !query.repeats && query.found.is_none() && !publishes();
             match query.key.kind {
+                kind if !query.key.bounds.is_empty() => {
+                    decided.is_plain = false;
+                    let entry = (candidate, query.key.window, query.key.bounds.iter().copied());
+                    bounded[usize::from(kind == OperatorKind::Join)].push(entry);
+                }
                 OperatorKind::FollowedBy => decided.followed.push(candidate),
                 OperatorKind::Join => decided.joined.push(candidate),
             }
@@ -268,6 +283,8 @@ impl Decisions {
         decided.followed.sort_unstable_by_key(order);
         decided.joined.sort_unstable_by_key(order);
         self.bytes += (decided.followed.len() + decided.joined.len()) * size_of::<PossibleQuery>() + 160;
+        decided.bounded = bounded.map(BoundIndex::new);
+        self.bytes += decided.bounded.iter().map(BoundIndex::memory_bytes).sum::<usize>();
         let decided = Arc::new(decided);
         self.decided.insert((set, left, right), decided.clone());
         decided

@@ -451,19 +451,15 @@ impl State {
 
     /// Keeps a tuple as long as something may join with it.
     pub(super) fn keep(&mut self, population: &Population, tuple: Tuple) {
-        let parts = population.parts();
-        let source = parts.sources.get(tuple.source).filter(|source| source.is_kept());
-        let until = source.map(|source| source.needed_until(tuple.time));
-        let passed =
-            |until: Option<i64>| until.zip(self.watermark()).is_some_and(|(until, watermark)| until < watermark);
-        match until.filter(|until| !passed(*until)) {
-            Some(until) => self.keep_until(population, tuple, until.unwrap_or(i64::MAX)),
+        let until = population.needed_until(&tuple, &self.values);
+        match until.filter(|until| self.watermark().is_none_or(|watermark| watermark <= *until)) {
+            Some(until) => _ = self.keep_until(population, tuple, until),
             None => self.discard(tuple),
         }
     }
 
     /// Keeps a tuple until the watermark passes a time.
-    pub(super) fn keep_until(&mut self, population: &Population, mut tuple: Tuple, until: i64) {
+    pub(super) fn keep_until(&mut self, population: &Population, mut tuple: Tuple, until: i64) -> TupleId {
         let parts = population.parts();
         let (bytes, serial, time) = (tuple.kept_bytes(), tuple.serial, tuple.time);
         self.found_bytes += tuple.found_bytes();
@@ -498,9 +494,11 @@ impl State {
         if until < i64::MAX {
             self.expiry.push(Reverse((until, id, serial)));
         }
+        id
     }
 
-    fn expire(&mut self, id: TupleId) {
+    /// Lets go of a tuple that is kept.
+    pub(super) fn expire(&mut self, id: TupleId) {
         let Some(mut tuple) = self.tuples.remove(id) else { return };
         self.unit_bytes -= tuple.kept_bytes();
         self.found_bytes -= tuple.found_bytes();

@@ -1,7 +1,7 @@
 //! Queries by the set of their edges, so that those whose edges all hold are found without looking at the others.
 
 use super::parts::{EdgeId, QueryId};
-use super::shared::SharedSlab;
+use super::shared::{SharedSlab, add_sorted, remove_sorted};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -39,7 +39,7 @@ impl SetTrie {
                 }
             };
         }
-        self.nodes[at].queries.push(query);
+        add_sorted(&mut self.nodes[at].queries, query);
     }
 
     /// Takes a query out.
@@ -49,7 +49,7 @@ impl SetTrie {
             let Some(child) = self.nodes[way[way.len() - 1]].children.get(edge) else { return };
             way.push(*child);
         }
-        self.nodes[way[way.len() - 1]].queries.retain(|other| *other != query);
+        remove_sorted(&mut self.nodes[way[way.len() - 1]].queries, query);
         for depth in (0..edges.len()).rev() {
             let node = way[depth + 1];
             let Node { children, queries } = &self.nodes[node];

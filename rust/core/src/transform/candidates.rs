@@ -17,7 +17,6 @@ const COST_LIMIT: u64 = 1_000_000;
 #[derive(Debug, Default)]
 pub(super) struct CandidatesBuilder {
     filters: SegmentBuilder,
-    count: usize,
 }
 
 impl CandidatesBuilder {
@@ -28,9 +27,8 @@ impl CandidatesBuilder {
     /// Adds the filters of a plan, one of which a document satisfies if the plan gives anything; false if there are too
     /// many for an index.
     pub(super) fn add(&mut self, plan: PlanId, filters: &[NecessaryFilter]) -> bool {
-        filters.iter().all(|filter| {
-            self.count += 1;
-            let id = format!("{plan} {}", self.count);
+        filters.iter().enumerate().all(|(number, filter)| {
+            let id = format!("{plan} {number}");
             self.filters.insert(&id, None, &filter.cells, filter.query().root, &filter.constants).is_ok()
         })
     }
@@ -68,17 +66,15 @@ impl Candidates {
         candidates.extend(numbers.map(|number| self.plans[number as usize]));
     }
 
-    /// For each form of at least so many filters that are tried one by one: their number, and the first of their plans.
-    pub(super) fn unindexed(&self, least: usize) -> Vec<(usize, PlanId)> {
-        let Some(view) = self.filters.segments.first().map(|part| part.segment.view()) else { return Vec::new() };
+    /// The plans whose first filter, which says what they ask for, the index tries on its own.
+    pub(super) fn unindexed(&self) -> Vec<PlanId> {
+        let Some(part) = self.filters.segments.first() else { return Vec::new() };
+        let view = part.segment.view();
         let signatures = (0..view.signature_count()).map(|number| view.signature(number));
-        let large = signatures.filter(|signature| signature.is_unindexed() && signature.rows.len() >= least);
-        large
-            .filter_map(|signature| {
-                let own = (0..self.plans.len()).find(|number| signature.rows.contains(&view.row_of(*number as u32)))?;
-                Some((signature.rows.len(), self.plans[own]))
-            })
-            .collect()
+        let rows = signatures.filter(|signature| signature.is_unindexed()).flat_map(|signature| signature.rows.clone());
+        let firsts =
+            rows.flat_map(|row| view.subscriptions_of(row)).filter(|one| part.segment.id(*one).ends_with(" 0"));
+        firsts.map(|number| self.plans[number as usize]).collect()
     }
 
     /// The filters of a plan as text.

@@ -1,8 +1,8 @@
 //! A segment of a population of transformations: who asked for what, each different plan once.
 
 use super::candidates::{Candidates, CandidatesBuilder};
-use super::crowds::Crowds;
-use super::necessary::{NecessaryFilter, necessary_filters};
+use super::forms::Form;
+use super::necessary::{NecessaryFilter, Reader, necessary_filters};
 use super::plan::{
     Compiled, ConditionId, ConditionKind, Constant, Operators, Piece, Rest, StreamId, compile, is_plain, listed,
 };
@@ -84,6 +84,7 @@ pub struct Plan {
     pub subscribers: SmallVec<[SubscriberId; 4]>,
     /// How many of them are told of empty results.
     told_empty: u32,
+    form: Form,
 }
 
 impl Plan {
@@ -183,8 +184,7 @@ pub struct Compiling {
 /// any document.
 pub fn filters_of(module: &Module, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
     let compiled = compile(module, &mut Operators::new(None));
-    let is_found = compiled.is_selecting && compiled.rest == Rest::Safe;
-    is_found.then(|| necessary_filters(&module.body, symbols)).flatten()
+    (compiled.rest == Rest::Safe).then(|| necessary_filters(&module.body, Reader::Remote, symbols)).flatten()
 }
 
 /// The segment. It is changed only while it is made.
@@ -207,7 +207,6 @@ pub struct Segment {
     last: (Namespaces, Option<Arc<str>>),
     /// Filters of the plans, until all are known.
     new_filters: CandidatesBuilder,
-    crowds: Crowds,
     filters: Candidates,
     /// Plans that are tried on every document.
     always: Vec<PlanId>,
@@ -238,7 +237,6 @@ impl Segment {
             hasher: FixedState::default(),
             last: Default::default(),
             new_filters: CandidatesBuilder::default(),
-            crowds: Crowds::default(),
             filters: Candidates::default(),
             always: Vec::new(),
             selections: Vec::new(),
@@ -294,6 +292,14 @@ impl Segment {
     /// The [`warning`] about a subscription's query, or about the many unindexed ones of which it is the first.
     pub fn warning_of(&self, id: SubscriberId) -> Option<&str> {
         self.warnings.get(&id).map(|warning| &**warning)
+    }
+
+    /// Two hashes that are the same in every segment: a form, and a variant of it. The index cannot tell the variants of
+    /// a form apart, so a document that is tried for one is tried for all. `None` if it notifies of every document anyway.
+    pub fn linear_form(&self, id: SubscriberId) -> Option<(u64, u64)> {
+        let subscriber = self.subscriber(id);
+        let Form { shared, own } = self.plan(subscriber.plan).form;
+        (!subscriber.notify_empty).then_some((shared, own))
     }
 
     /// The path automaton.
@@ -408,11 +414,13 @@ impl Segment {
         }
         let id = self.plans.len() as PlanId;
         let lists = listed(&piece);
-        let is_found = is_selecting && rest != Rest::Unknown;
-        let filters = is_found.then(|| necessary_filters(&module.body, self.new_filters.symbols())).flatten();
-        if let Some(filters) = &filters {
-            self.crowds.add(id, &module.body, filters);
-        }
+        let symbols = self.new_filters.symbols();
+        let filters =
+            (rest != Rest::Unknown).then(|| necessary_filters(&module.body, Reader::Index, symbols)).flatten();
+        let form = match &filters {
+            Some(filters) => Form::filtered(&module.body, filters, symbols),
+            None => Form::always(&module.body),
+        };
         if !filters.is_some_and(|filters| self.new_filters.add(id, &filters)) {
             self.always.push(id);
         } else if let Rest::Fails(condition) = rest {
@@ -428,6 +436,7 @@ impl Segment {
             program: as_it_is.then(|| Box::new(Program::new(&module.body, module.slots, &mut self.operators.symbols))),
             subscribers: SmallVec::new(),
             told_empty: 0,
+            form,
         });
         let (plans, hasher) = (&self.plans, &self.hasher);
         self.plan_numbers.insert_unique(hash, id, |plan| hasher.hash_one(&plans[*plan as usize].piece));
@@ -459,11 +468,18 @@ impl Segment {
         }
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.new_filters).finish();
-        let crowds = std::mem::take(&mut self.crowds).of_at_least(MANY_UNINDEXED);
-        for (count, plan) in crowds.into_iter().chain(self.filters.unindexed(MANY_UNINDEXED)) {
+        for plan in self.filters.unindexed() {
             if let Some(first) = self.plans[plan as usize].subscribers.first() {
-                self.warnings.entry(*first).or_insert_with(|| unindexed_warning(count).into());
+                self.plans[plan as usize].form = Form::unindexed(&self.subscribers[*first as usize].module().body);
             }
+        }
+        let numbers = 0..self.subscribers.len() as SubscriberId;
+        let mut forms: Vec<_> = numbers.filter_map(|id| Some((self.linear_form(id)?, id))).collect();
+        forms.sort_unstable();
+        forms.dedup_by_key(|(form, _)| *form);
+        for crowd in forms.chunk_by(|a, b| a.0.0 == b.0.0).filter(|crowd| crowd.len() >= MANY_UNINDEXED) {
+            let first = crowd.iter().map(|(_, id)| *id).fold(SubscriberId::MAX, SubscriberId::min);
+            self.warnings.entry(first).or_insert_with(|| unindexed_warning(crowd.len()).into());
         }
     }
 }

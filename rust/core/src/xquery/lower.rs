@@ -49,7 +49,7 @@ struct OpenStep {
 
 impl<'l, 'e> Lowering<'l, 'e> {
     /// For an `xpath3` filter.
-    pub(super) fn of_filter(
+    pub(crate) fn of_filter(
         builder: &'l mut QueryBuilder,
         symbols: &'l mut dyn SymbolTable,
         ignore_namespaces: bool,

@@ -2,6 +2,7 @@
 //!
 //! A key is the sum of the hashes of its values, so it depends neither on the order of the equalities nor on the query.
 
+use crate::join::bounds::{Bound, measure_of};
 use crate::join::parts::{DefinitionId, OperandId, Parts};
 use crate::join::tuple::Tuple;
 use crate::join::values::{Values, key_of};
@@ -54,6 +55,42 @@ impl Keyed for (&Tuple, &Values) {
 
     fn hashes(&self, operand: OperandId) -> Rows {
         self.0.cells_of(operand).map(|cell| (cell.binding, xxh3_64(self.1.key(cell.value)))).collect()
+    }
+}
+
+/// A tuple as a query with bounds sees it: without the nodes that miss them, and what hangs from those.
+pub(super) struct Passing<'t> {
+    keyed: (&'t Tuple, &'t Values),
+    /// By the place of the binding.
+    passes: Vec<bool>,
+}
+
+impl<'t> Passing<'t> {
+    pub(super) fn new(tuple: &'t Tuple, values: &'t Values, bounds: &[Bound]) -> Passing<'t> {
+        let mut passes = vec![true; tuple.bindings.len()];
+        for bound in bounds {
+            for cell in tuple.cells_of(bound.dimension.operand) {
+                passes[cell.binding as usize] &= measure_of(cell, values) >= bound.least;
+            }
+        }
+        for (place, binding) in tuple.bindings.iter().enumerate() {
+            passes[place] &= passes[binding.parent as usize];
+        }
+        Passing { keyed: (tuple, values), passes }
+    }
+}
+
+impl Keyed for Passing<'_> {
+    fn bindings(&self) -> &[Binding] {
+        self.keyed.bindings()
+    }
+
+    fn operands(&self) -> impl Iterator<Item = OperandId> {
+        self.keyed.operands()
+    }
+
+    fn hashes(&self, operand: OperandId) -> Rows {
+        self.keyed.hashes(operand).into_iter().filter(|(binding, _)| self.passes[*binding as usize]).collect()
     }
 }
 

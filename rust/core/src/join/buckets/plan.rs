@@ -7,8 +7,9 @@ use super::{Map, Set};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use crate::join::Population;
 use crate::join::names::Names;
-use crate::join::parts::EdgeId;
+use crate::join::parts::{EdgeId, QueryId};
 use crate::join::query::Subscription;
+use crate::join::upgrade::Upgrade;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
@@ -55,12 +56,17 @@ impl<'p> Streams<'p> {
 
 /// Why a new plan would not partition a subscription.
 pub fn serial_reason(population: &Population, subscription: &Subscription) -> Option<Serial> {
-    let has_key = subscription.steps.len() == 1 || chain_keys(population, subscription, u64::from).is_some();
+    let has_key =
+        subscription.steps.len() == 1 || chain_keys(population, subscription, |_, edge| edge.into()).is_some();
     Streams::of(population).reason(subscription, has_key)
 }
 
 /// For each step of a chain, one equality for each value that all blocks share; `None` if there is no such value.
-fn chain_keys(population: &Population, chain: &Subscription, name: impl Fn(EdgeId) -> u64) -> Option<Vec<Vec<EdgeId>>> {
+fn chain_keys(
+    population: &Population,
+    chain: &Subscription,
+    name: impl Fn(QueryId, EdgeId) -> u64,
+) -> Option<Vec<Vec<EdgeId>>> {
     fn find(parents: &[usize], mut at: usize) -> usize {
         while parents[at] != at {
             at = parents[at];
@@ -77,7 +83,7 @@ fn chain_keys(population: &Population, chain: &Subscription, name: impl Fn(EdgeI
             parents.push(own);
             for (is_left, operand) in [(true, parts.edges[*edge].left), (false, parts.edges[*edge].right)] {
                 let operand = &parts.operands[operand];
-                let variable = (population.origin(place, is_left, operand.definition), operand.normal);
+                let variable = (population.origin(place, is_left, operand.definition), operand.reading);
                 let (a, b) = (find(&parents, own), find(&parents, *first_use.entry(variable).or_insert(own)));
                 parents[a.max(b)] = a.min(b);
             }
@@ -86,7 +92,9 @@ fn chain_keys(population: &Population, chain: &Subscription, name: impl Fn(EdgeI
     let mut classes: BTreeMap<usize, BTreeMap<usize, EdgeId>> = BTreeMap::new();
     for (number, (place, edge)) in equalities.into_iter().enumerate() {
         let chosen = classes.entry(find(&parents, number)).or_default().entry(place).or_insert(edge);
-        *chosen = std::cmp::min_by_key(*chosen, edge, |edge| name(*edge));
+        if *chosen != edge {
+            *chosen = std::cmp::min_by_key(*chosen, edge, |edge| name(chain.steps[place], *edge));
+        }
     }
     classes.retain(|_, class| class.len() == chain.steps.len());
     let key = |place| classes.values().map(|class| class[&place]).collect();
@@ -103,6 +111,27 @@ struct Entry {
 
 type Entries = BTreeMap<[u8; 16], Entry>;
 
+/// A population as written, and the names of its parts: those that earlier releases have stored.
+#[derive(Debug)]
+pub(super) struct Written {
+    pub(super) upgrade: Upgrade,
+    pub(super) names: PartNames,
+    edge_names: Map<EdgeId, u64>,
+}
+
+impl Written {
+    fn new(population: &Population) -> Option<Written> {
+        let upgrade = Upgrade::new(population)?;
+        let mut names = Names::new(&upgrade.written);
+        let edge_names = edge_names(&upgrade.written, &mut names);
+        Some(Written { names: PartNames::new(upgrade.written.parts(), &mut names), edge_names, upgrade })
+    }
+}
+
+fn edge_names(population: &Population, names: &mut Names<'_>) -> Map<EdgeId, u64> {
+    population.parts().edges.iter().map(|(id, _)| (id, short(names.edge(id)))).collect()
+}
+
 /// How the joins of one population are partitioned.
 #[derive(Debug)]
 pub struct Plan {
@@ -117,6 +146,7 @@ pub struct Plan {
     population: Arc<Population>,
     groups: [Group; 2],
     populations: [OnceLock<Population>; 2],
+    written: OnceLock<Option<Written>>,
 }
 
 impl Plan {
@@ -130,15 +160,19 @@ impl Plan {
         let next_version = former_version.max(population.version()) + 1;
         let mut version = former_version.max(population.version() + 1);
         let mut names = Names::new(&population);
-        let edge_names: Map<EdgeId, u64> =
-            population.parts().edges.iter().map(|(id, _)| (id, short(names.edge(id)))).collect();
+        let edge_names = edge_names(&population, &mut names);
+        let written = OnceLock::new();
+        let written_name = |query: QueryId, edge: EdgeId| match written.get_or_init(|| Written::new(&population)) {
+            Some(written) => written.edge_names[&written.upgrade.edge(query, edge)],
+            None => edge_names[&edge],
+        };
         let streams = Streams::of(&population);
         let (mut serial, mut moved, mut placed) = (Vec::new(), Vec::new(), Vec::new());
         for (_, subscription) in population.subscriptions().iter() {
             let identity = identity(subscription);
             let before = former.get(&identity);
             let is_chain = subscription.steps.len() > 1;
-            let chain = is_chain.then(|| chain_keys(&population, subscription, |edge| edge_names[&edge])).flatten();
+            let chain = is_chain.then(|| chain_keys(&population, subscription, written_name)).flatten();
             let reason = streams.reason(subscription, !is_chain || chain.is_some());
             let reason = reason.filter(|reason| may_change || *reason != Serial::MayBeRead);
             // A reader stays with its state when its publisher is gone.
@@ -162,9 +196,12 @@ impl Plan {
             let mut key = Vec::new();
             let keys = if subscription.steps.len() == 1 && last.left.is_some() {
                 let named = |entry: &Entry| -> Read<Vec<EdgeId>> {
-                    let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&edge_names[edge]));
-                    Some(edges.collect::<Vec<_>>())
-                        .filter(|edges| edges.len() == entry.key.len())
+                    let by = |name: &dyn Fn(EdgeId) -> u64| {
+                        let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&name(*edge)));
+                        Some(edges.collect::<Vec<_>>()).filter(|edges| edges.len() == entry.key.len())
+                    };
+                    by(&|edge| edge_names[&edge])
+                        .or_else(|| by(&|edge| written_name(subscription.last_step(), edge)))
                         .ok_or(Malformed("the saved join plan has a key that its subscription lacks"))
                 };
                 let edges = group.choose(subscription.last_step(), last, inherited.map(named).transpose()?);
@@ -188,12 +225,18 @@ impl Plan {
             population: population.clone(),
             groups,
             populations: Default::default(),
+            written,
         })
     }
 
     /// The population that was planned.
     pub fn population(&self) -> &Population {
         &self.population
+    }
+
+    /// The population as written; None if it has no thresholds.
+    pub(super) fn written(&self) -> Option<&Written> {
+        self.written.get_or_init(|| Written::new(&self.population)).as_ref()
     }
 
     pub(super) fn group(&self, is_serial: bool) -> &Group {

@@ -3,7 +3,7 @@
 //! A record starts with the last watermark at which it is needed, the name of its source, and its plan's version.
 
 use super::Map;
-use super::plan::Plan;
+use super::plan::{Plan, Written};
 use crate::index::bytes::{Read, Reader, Writer};
 use crate::join::names::{Name, Names};
 use crate::join::parts::{Parts, SourceId};
@@ -17,6 +17,8 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 /// In place of a source's name: the record only marks a document as seen.
 const SEEN: u64 = 0;
+/// A binding is the name of its definition, its parent and its node.
+const BINDING_BYTES: usize = 16;
 
 /// The first 64 bits of a name; never [`SEEN`].
 pub(super) fn short(name: Name) -> u64 {
@@ -69,7 +71,34 @@ pub(super) fn is_tuple(record: &[u8]) -> bool {
 
 /// The source of a tuple's record, unless the population no longer has it.
 pub(super) fn source(plan: &Plan, record: &[u8]) -> Option<SourceId> {
-    plan.names.sources.ids.get(&word(record, 1)).copied()
+    let name = word(record, 1);
+    plan.names.sources.ids.get(&name).copied().or_else(|| {
+        let Written { upgrade, names, .. } = plan.written()?;
+        upgrade.sources(plan.population(), *names.sources.ids.get(&name)?).next()
+    })
+}
+
+/// The population as written, if a tuple's record is from an earlier release and has thresholds in its names.
+pub(super) fn written<'p>(plan: &'p Plan, record: &[u8]) -> Read<Option<&'p Written>> {
+    if !plan.population().has_thresholds() {
+        return Ok(None);
+    }
+    let mut reader = Reader::new(record);
+    reader.take(24)?;
+    for _ in 0..reader.small()? {
+        read_identity(&mut reader)?;
+        reader.small()?;
+        reader.option(|reader| reader.take(1).and_then(|_| reader.block()))?;
+    }
+    for _ in 0..reader.length()? {
+        let name = word(reader.take(BINDING_BYTES)?, 0);
+        if !plan.names.definitions.ids.contains_key(&name)
+            && let Some(written) = plan.written().filter(|written| written.names.definitions.ids.contains_key(&name))
+        {
+            return Ok(Some(written));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a record can still affect an answer.
@@ -126,7 +155,6 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
 /// A hash that all copies of a tuple share, whichever bucket wrote them. It leaves out the values, whose order differs,
 /// and the roots of a chain's partial match, for which buckets can choose different ones.
 pub(super) fn tuple_hash(record: &[u8]) -> Read<u128> {
-    const BINDING_BYTES: usize = 16;
     let (mut reader, mut hash) = (Reader::new(record), Xxh3Default::new());
     hash.update(reader.take(24)?);
     for _ in 0..reader.small()? {

@@ -1,16 +1,18 @@
 //! What makes a [`State`] one bucket among several: it loads partners from segments, and owns only some results.
 
 use super::hot::{HotKeys, describe};
-use super::keys::{Keys, Side, smallest_common};
+use super::keys::{Keys, Passing, Side, smallest_common};
 use super::marks::Origins;
 use super::plan::Plan;
 use super::record;
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
+use crate::join::bounds::Bound;
 use crate::join::parts::{QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
+use crate::join::upgrade::{Merger, upgraded};
 use crate::join::values::Values;
 use crate::join::{Population, Settings, State};
 use smallvec::SmallVec;
@@ -51,7 +53,15 @@ pub fn carry(
     for (record, _) in segment.records(void) {
         let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
         if is_wanted && record::is_live(plan, true, watermark, record) {
-            let tuple = record::read_tuple(record, &plan.names, population, &mut state)?;
+            let tuple = match record::source(plan, record).zip(record::written(plan, record)?) {
+                None => record::read_tuple(record, &plan.names, population, &mut state)?,
+                Some((source, written)) => {
+                    let read = record::read_tuple(record, &written.names, &written.upgrade.written, &mut state)?;
+                    let tuple = upgraded(&written.upgrade, population, &mut state, &read, source);
+                    state.discard(read);
+                    tuple
+                }
+            };
             let keys = serial.index_keys(&(&tuple, &state.values));
             if !keys.is_empty() {
                 builder.add(keys, record);
@@ -81,6 +91,8 @@ pub(crate) struct Shard {
     pub(super) loaded: Set<(usize, usize)>,
     /// In the serial bucket, their [`record::tuple_hash`]es: [`carry`] can bring it several copies of a tuple.
     loaded_hashes: Set<u128>,
+    /// What was loaded of the records of earlier releases.
+    merger: Merger,
     /// Whether there are wide tuples to load, by role.
     has_wide: [bool; 2],
     /// What loading everything takes, once a wide tuple has asked for it.
@@ -107,6 +119,7 @@ impl Shard {
             fetched,
             loaded,
             loaded_hashes: Set::default(),
+            merger: Merger::default(),
             has_wide,
             all_bytes,
             refused,
@@ -133,7 +146,14 @@ impl Shard {
         let group = self.plan.group(false);
         let Some(sides) = group.owners.get(&query) else { return false };
         let compute = |role: usize| group.sides[sides[role]].keys(&(tuples[role], values));
+        let population = self.plan.population();
         let uncached = [0, 1].map(|role| {
+            // Records of earlier releases are listed only under the keys of the nodes that pass.
+            let bounds = population.queries()[query].key.bounds_of(role == 0);
+            let definition = |bound: &Bound| population.parts().operands[bound.dimension.operand].definition;
+            if bounds.iter().any(|bound| definition(bound) != tuples[role].bindings[0].definition) {
+                return Some(group.sides[sides[role]].keys(&Passing::new(tuples[role], values, bounds)));
+            }
             if tuples[role].cells.len() <= FEW_CELLS {
                 return Some(compute(role));
             }
@@ -237,10 +257,17 @@ impl Shard {
             }
         })?;
         for place in found {
-            let read = record::read_tuple(record(place), &plan.names, population, state);
+            let written = record::written(&plan, record(place)).expect("a record of a verified segment");
+            let read = match written {
+                None => record::read_tuple(record(place), &plan.names, population, state),
+                Some(written) => record::read_tuple(record(place), &written.names, &written.upgrade.written, state),
+            };
             self.loaded.insert(place);
-            let serial = self.loaded.len() as u64;
-            state.keep_until(population, Tuple { serial, ..read.expect("a record of a verified segment") }, i64::MAX);
+            let tuple = Tuple { serial: self.loaded.len() as u64, ..read.expect("a record of a verified segment") };
+            match written {
+                None => _ = state.keep_until(population, tuple, i64::MAX),
+                Some(written) => self.merger.keep(&written.upgrade, population, state, tuple, i64::MAX),
+            }
         }
         self.fetched.extend(wanted);
         self.loaded_hashes.extend(hashes);
@@ -260,9 +287,8 @@ impl Shard {
     /// A segment with what is new in the state and needed at this watermark.
     pub(super) fn flush(&self, state: &State, watermark: i64) -> Option<Vec<u8>> {
         let (mut builder, mut scratch) = (Builder::default(), Writer::default());
-        let sources = &self.plan.population().parts().sources;
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| tuple.serial > FIRST_NEW) {
-            let until = sources[tuple.source].needed_until(tuple.time).unwrap_or(i64::MAX);
+            let until = self.plan.population().needed_until(tuple, &state.values).unwrap_or(i64::MIN);
             let keys = self.index_keys(&(tuple, &state.values));
             if until >= watermark && !keys.is_empty() {
                 scratch.bytes.clear();

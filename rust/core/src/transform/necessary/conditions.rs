@@ -1,26 +1,27 @@
 //! Conditions of a query as conditions of a filter.
 
 use super::steps::Steps;
-use super::{Scope, Translator};
+use super::{Reader, Scope, Translator};
 use crate::transform::plan::Constant;
 use crate::xpath::ast::{CompareOp, Expr as Filter, ExprId};
-use crate::xquery::ast::{Comparison, Expr, Function, Literal};
+use crate::xpath::evaluate::compare_numbers;
+use crate::xquery::ast::{Comparison, Expr, Function, Literal, Slot};
 
 /// What a condition asks for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Need {
     /// Holds where the condition holds; none if nothing is known of it.
     pub(super) filter: Option<ExprId>,
-    /// Whether the filter holds only there, and the condition never fails.
+    /// Whether the filter holds only there, wherever none of the faults holds.
     pub(super) is_exact: bool,
     /// Whether the faults say where the condition fails.
     pub(super) is_clear: bool,
 }
 
 impl Need {
-    const UNKNOWN: Need = Need { filter: None, is_exact: false, is_clear: false };
+    pub(super) const UNKNOWN: Need = Need { filter: None, is_exact: false, is_clear: false };
 
-    fn exact(filter: ExprId, is_exact: bool) -> Need {
+    pub(super) fn exact(filter: ExprId, is_exact: bool) -> Need {
         Need { filter: Some(filter), is_exact, is_clear: true }
     }
 }
@@ -28,9 +29,44 @@ impl Need {
 impl<'e> Translator<'e, '_> {
     /// What a condition asks for; notes where it fails.
     pub(super) fn condition(&mut self, expr: &'e Expr) -> Need {
-        let need = self.translated(expr);
-        let is_test = matches!(expr, Expr::Compare(..) | Expr::Call(..));
-        if need.filter.is_none() && !need.is_clear && is_test { self.lowered(expr).unwrap_or(need) } else { need }
+        let expr = self.resolved(expr);
+        let (before, rough) = (self.faults.len(), self.rough);
+        let need = self.deeper(|this| Some(this.translated(expr))).unwrap_or(Need::UNKNOWN);
+        let is_known = match self.reader {
+            Reader::Index => need.is_exact,
+            Reader::Projection | Reader::Remote => need.is_clear || need.filter.is_some(),
+        };
+        if is_known || !matches!(expr, Expr::Compare(..) | Expr::Call(..)) {
+            return need;
+        }
+        let faults = self.faults.split_off(before);
+        if let Some(lowered) = self.lowered(expr) {
+            self.rough = rough;
+            return lowered;
+        }
+        if need.is_clear || need.filter.is_some() {
+            self.faults.extend(faults);
+        }
+        need
+    }
+
+    /// What the opposite of a condition asks for.
+    pub(super) fn denied(&mut self, expr: &'e Expr) -> Need {
+        match expr {
+            Expr::Call(Function::Not, arguments) => self.condition(&arguments[0]),
+            Expr::Call(Function::Empty, arguments) => self.existence(&arguments[0]),
+            _ => self.opposite(|this| this.condition(expr)),
+        }
+    }
+
+    fn opposite(&mut self, translate: impl FnOnce(&mut Self) -> Need) -> Need {
+        // Others would weaken a test that is taken as it is, and have nothing left of its opposite.
+        let withheld = if self.reader == Reader::Index { 0 } else { std::mem::take(&mut self.lowerings) };
+        let inner = translate(self);
+        self.lowerings += withheld;
+        // Where something holds that is only necessary, its opposite may hold as well.
+        let filter = inner.filter.filter(|_| inner.is_exact).map(|inner| self.builder.call(Function::Not, &[inner]));
+        Need { filter, ..inner }
     }
 
     /// The same in XPath 1.0.
@@ -50,62 +86,91 @@ impl<'e> Translator<'e, '_> {
                 let filter = both.map(|(a, b)| self.builder.expr(Filter::Or(a, b)));
                 Need { filter, is_exact: a.is_exact && b.is_exact, is_clear: a.is_clear && b.is_clear }
             }
-            Expr::Compare(Comparison::General(op), a, b) => match (&**a, &**b) {
-                (other, Expr::Literal(literal)) => self.compare(other, *op, literal),
-                (Expr::Literal(literal), other) => self.compare(other, op.mirrored(), literal),
-                (a, b) => self.compare_nodes(a, *op, b),
-            },
-            Expr::Call(function, arguments) => self.function(*function, arguments),
-            Expr::Path(_) => self.existence(expr),
-            Expr::Quantified { every: false, bindings, satisfies } => match &bindings[..] {
-                [(slot, sequence)] => {
-                    let Some(mut steps) = self.steps(sequence) else { return Need::UNKNOWN };
-                    let scope = match self.scope {
-                        Scope::Document | Scope::Variable(_) => Scope::Variable(*slot),
-                        Scope::Inner(_) | Scope::Predicate => Scope::Inner(*slot),
-                    };
-                    let (need, faults) = self.within(scope, |this| this.condition(satisfies));
-                    for fault in faults {
-                        let mut failing = steps.clone();
-                        failing.ask(fault);
-                        let fault = self.expression(&failing);
-                        self.faults.extend(fault);
-                    }
-                    if let Some(filter) = need.filter.filter(|_| !steps.is_cut) {
-                        steps.ask(filter);
-                    }
-                    let is_clear = need.is_clear && !steps.is_cut;
-                    Need { filter: self.nodes(&steps), is_exact: false, is_clear }
+            Expr::Compare(comparison @ (Comparison::General(op) | Comparison::Value(op)), a, b) => {
+                let (is_general, before) = (matches!(comparison, Comparison::General(_)), self.faults.len());
+                let need = match (self.resolved(a), self.resolved(b)) {
+                    _ if !is_general => Need::UNKNOWN,
+                    (other, Expr::Literal(literal)) => self.compare(other, *op, literal),
+                    (Expr::Literal(literal), other) => self.compare(other, op.mirrored(), literal),
+                    (a, b) => self.compare_nodes(a, *op, b),
+                };
+                if need.is_clear || need.filter.is_some() {
+                    return need;
                 }
+                self.faults.truncate(before);
+                self.compare_numbers(is_general, *op, a, b).unwrap_or(need)
+            }
+            Expr::Call(function, arguments) => self.function(*function, arguments),
+            Expr::Path(_) | Expr::Variable(_) | Expr::Filter(..) | Expr::Flwor(_) => self.items_of(expr, true),
+            Expr::If(condition, yes, no) => self.either(condition, yes, no).unwrap_or(Need::UNKNOWN),
+            Expr::Quantified { every, bindings, satisfies } => match &bindings[..] {
+                [(slot, sequence)] if *every => self.opposite(|this| this.some(*slot, sequence, satisfies, true)),
+                [(slot, sequence)] => self.some(*slot, sequence, satisfies, false),
                 _ => Need::UNKNOWN,
             },
             _ => Need::UNKNOWN,
         }
     }
 
-    /// That an expression gives nodes.
-    fn existence(&mut self, expr: &'e Expr) -> Need {
-        let Some(steps) = self.steps(expr) else { return Need::UNKNOWN };
+    /// A condition that chooses between two others.
+    fn either(&mut self, condition: &'e Expr, yes: &'e Expr, no: &'e Expr) -> Option<Need> {
+        let (condition, yes, no) = (self.condition(condition), self.condition(yes), self.condition(no));
+        let held = condition.filter.filter(|_| condition.is_exact)?;
+        let failed = self.builder.call(Function::Not, &[held]);
+        let branches = [(held, yes.filter?), (failed, no.filter?)].map(|(a, b)| self.builder.expr(Filter::And(a, b)));
+        let filter = Some(self.builder.expr(Filter::Or(branches[0], branches[1])));
+        Some(Need { filter, is_exact: yes.is_exact && no.is_exact, is_clear: yes.is_clear && no.is_clear })
+    }
+
+    /// That some item of a sequence satisfies a condition, or its opposite.
+    fn some(&mut self, slot: Slot, sequence: &'e Expr, satisfies: &'e Expr, is_denied: bool) -> Need {
+        let Some(mut steps) = self.steps(sequence) else { return Need::UNKNOWN };
+        if steps.is_cut {
+            return Need { filter: self.nodes(&steps), ..Need::UNKNOWN };
+        }
+        self.atoms.extend(steps.is_atomized.then_some(slot));
+        let scope = match self.scope {
+            Scope::Document | Scope::Variable(_) => Scope::Variable(slot),
+            Scope::Inner(_) | Scope::Predicate => Scope::Inner(slot),
+        };
+        let (need, faults) =
+            self.within(scope, |this| if is_denied { this.denied(satisfies) } else { this.condition(satisfies) });
+        for fault in faults {
+            let mut failing = steps.clone();
+            failing.ask(fault);
+            let fault = self.expression(&failing);
+            self.faults.extend(fault);
+        }
+        if let Some(filter) = need.filter {
+            steps.ask(filter);
+        }
         let Some(filter) = self.nodes(&steps) else { return Need::UNKNOWN };
-        Need { filter: Some(filter), is_exact: steps.is_exact && !steps.is_cut, is_clear: !steps.is_cut }
+        Need { filter: Some(filter), is_exact: need.is_exact && steps.is_exact, is_clear: need.is_clear }
+    }
+
+    /// That an expression gives an item.
+    fn existence(&mut self, expr: &'e Expr) -> Need {
+        self.items_of(expr, false)
+    }
+
+    /// The same, or with `as_truth` that its effective boolean value is true, which of values asks for more.
+    fn items_of(&mut self, expr: &'e Expr, as_truth: bool) -> Need {
+        let Some(steps) = self.steps(expr) else {
+            // What a FLWOR expression makes of its nodes may be anything, but it needs some.
+            let Expr::Flwor(flwor) = self.source(expr) else { return Need::UNKNOWN };
+            return Need { filter: self.bound_nodes(flwor).and_then(|(_, steps)| self.nodes(&steps)), ..Need::UNKNOWN };
+        };
+        let Some(filter) = self.nodes(&steps) else { return Need::UNKNOWN };
+        let is_clear = !(steps.is_cut || (as_truth && steps.is_atomized));
+        Need { filter: Some(filter), is_exact: steps.is_exact && is_clear, is_clear }
     }
 
     fn function(&mut self, function: Function, arguments: &'e [Expr]) -> Need {
         match (function, arguments) {
-            (Function::Boolean | Function::Exists, [argument @ (Expr::Path(_) | Expr::Variable(_))]) => {
-                self.existence(argument)
-            }
+            (Function::Exists, [argument]) => self.existence(argument),
+            (Function::Empty, [argument]) => self.opposite(|this| this.existence(argument)),
             (Function::Boolean, [argument]) => self.condition(argument),
-            (Function::Not | Function::Empty, [argument]) => {
-                // Nothing is looked up for what must not hold.
-                let lowerings = std::mem::take(&mut self.lowerings);
-                let inner = if function == Function::Not { self.condition(argument) } else { self.existence(argument) };
-                self.lowerings = lowerings;
-                // Where something holds that is only necessary, its opposite may hold as well.
-                let filter =
-                    inner.filter.filter(|_| inner.is_exact).map(|inner| self.builder.call(Function::Not, &[inner]));
-                Need { filter, ..inner }
-            }
+            (Function::Not, [argument]) => self.denied(argument),
             (Function::Contains | Function::StartsWith, [subject, Expr::Literal(Literal::String(part))])
                 if !part.is_empty() =>
             {
@@ -124,7 +189,7 @@ impl<'e> Translator<'e, '_> {
         if let Expr::Call(Function::Count, arguments) = expr {
             return self.compare_count(&arguments[0], op, &constant);
         }
-        if matches!(expr, Expr::Call(function, _) if *function != Function::Data) {
+        if matches!(expr, Expr::Call(function, _) if self.is_text_function(*function)) {
             // Of no node a text is made that is empty.
             return match &constant {
                 Constant::String(text) if op == CompareOp::Equal && !text.is_empty() => {
@@ -146,26 +211,30 @@ impl<'e> Translator<'e, '_> {
                 Need::exact(self.builder.expr(Filter::Compare(op, nodes, text)), steps.is_exact)
             }
             // Texts are ordered by their characters.
+            Constant::String(text) if self.reader == Reader::Index => {
+                let text = self.builder.string(&text);
+                Need::exact(self.builder.expr(Filter::General(op, nodes, text)), steps.is_exact)
+            }
             Constant::String(_) => Need { is_clear: true, ..there },
             Constant::Number(_) if !steps.are_untyped() => there,
             Constant::Number(number) => {
-                let fault = self.no_number(&steps);
-                self.faults.extend(fault);
+                self.note_no_number(&steps);
                 let number = self.builder.number(number.0);
-                Need::exact(self.builder.expr(Filter::Compare(op, nodes, number)), false)
+                Need::exact(self.builder.expr(Filter::Compare(op, nodes, number)), steps.is_exact)
             }
         }
     }
 
-    /// That some node is no number for XPath 1.0, which knows fewer.
-    fn no_number(&mut self, steps: &Steps) -> Option<ExprId> {
+    /// Notes the fault that some node is no number for XPath 1.0, which knows fewer.
+    pub(super) fn note_no_number(&mut self, steps: &Steps) {
         let value = self.builder.context_node();
         let number = self.builder.call(Function::Number, &[value]);
         let same = self.builder.expr(Filter::Compare(CompareOp::Equal, number, number));
         let odd = self.builder.call(Function::Not, &[same]);
         let mut odd_ones = steps.clone();
         odd_ones.ask(odd);
-        self.expression(&odd_ones)
+        let fault = self.expression(&odd_ones);
+        self.faults.extend(fault);
     }
 
     fn compare_nodes(&mut self, a: &'e Expr, op: CompareOp, b: &'e Expr) -> Need {
@@ -180,9 +249,12 @@ impl<'e> Translator<'e, '_> {
     }
 
     fn compare_count(&mut self, expr: &'e Expr, op: CompareOp, constant: &Constant) -> Need {
-        let Some(steps) = self.steps(expr).filter(|steps| !steps.is_cut) else { return Need::UNKNOWN };
-        let Some(nodes) = self.nodes(&steps) else { return Need::UNKNOWN };
         let Constant::Number(number) = constant else { return Need::UNKNOWN };
+        let Some(steps) = self.steps(expr).filter(|steps| !steps.is_cut) else {
+            let needs_some = !compare_numbers(op, 0.0, number.0);
+            return Need { filter: self.existence(expr).filter.filter(|_| needs_some), ..Need::UNKNOWN };
+        };
+        let Some(nodes) = self.nodes(&steps) else { return Need::UNKNOWN };
         // Where there are more nodes than the query counts, only a lower bound holds as well.
         if !steps.is_exact && !matches!(op, CompareOp::Greater | CompareOp::GreaterEqual) {
             return Need { filter: None, is_exact: false, is_clear: true };
@@ -214,7 +286,7 @@ impl<'e> Translator<'e, '_> {
         }
         let test = test(self, value);
         steps.ask(test);
-        Need { filter: self.expression(&steps), is_exact: false, is_clear: true }
+        Need { filter: self.expression(&steps), is_exact: steps.is_exact, is_clear: true }
     }
 
     /// Notes the fault of several nodes where there may be one.
@@ -228,7 +300,7 @@ impl<'e> Translator<'e, '_> {
     fn is_text_function(&self, function: Function) -> bool {
         match function {
             Function::String | Function::NormalizeSpace => true,
-            Function::LowerCase | Function::UpperCase => !self.has_core_functions_only,
+            Function::LowerCase | Function::UpperCase => self.reader != Reader::Projection,
             _ => false,
         }
     }

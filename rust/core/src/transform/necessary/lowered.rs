@@ -4,16 +4,16 @@
 //! one filter for all subscriptions that test that value.
 
 use super::conditions::Need;
-use super::{MAX_CELLS, Scope, Translator};
+use super::{MAX_CELLS, Reader, Scope, Translator};
 use crate::document::{Document, Limits, parse_str};
-use crate::library::{ArithmeticOp, AtomicType, Item, regex};
+use crate::library::{ArithmeticOp, AtomicType, Item, ItemType, Returns, regex};
 use crate::transform::evaluate::is_condition;
 use crate::transform::plan::rewrite::{Meanings, Rewriter};
-use crate::xpath::ast::{CompareOp, Constant, Expr as Filter, ExprId, Function, NumberType, Query, Type};
+use crate::xpath::ast::{Binder, CompareOp, Constant, Expr as Filter, ExprId, Function, NumberType, Query, Type};
 use crate::xpath::evaluate::{Evaluator, Focus, Program};
 use crate::xpath::symbols::{DocumentSymbols, Symbols};
-use crate::xquery::ast::Expr;
-use crate::xquery::lower::Lowering;
+use crate::xquery::ast::{Clause, Expr, Flwor, Slot, TypeOp};
+use crate::xquery::lower::{Lowering, is_long};
 use std::sync::LazyLock;
 
 /// Most variables of `let` clauses that are put where they are used.
@@ -40,31 +40,154 @@ struct Constants {
 
 const ONE_STRING: Constants = Constants { kind: AtomicType::String, is_single: true };
 
-impl Translator<'_, '_> {
+/// Binders of variables with their values.
+type Binders = Vec<(Binder, Slot, ExprId)>;
+
+impl<'e> Translator<'e, '_> {
     /// What a test against constants asks for; notes where it fails. `None` for any other condition.
     pub(super) fn lowered(&mut self, condition: &Expr) -> Option<Need> {
+        if self.scope == Scope::Predicate && !is_condition(condition) {
+            return None;
+        }
+        let test = self.attempt(|this| this.lower(condition).filter(|test| this.note_faults(*test).is_some()))?;
+        Some(Need::exact(test, true))
+    }
+
+    /// Notes where a key of `order by` fails that is a cast, or a text; `None` for any other key.
+    pub(super) fn lowered_key(&mut self, key: &'e Expr) -> Option<()> {
+        use AtomicType::{Date, DateTime, DayTimeDuration, Decimal, Double, Integer, String, Time};
+        let is_ordered = match self.resolved(key) {
+            Expr::Typed(TypeOp::Cast, _, to) => {
+                matches!(
+                    to.item,
+                    ItemType::Atomic(Date | DateTime | DayTimeDuration | Decimal | Double | Integer | String | Time)
+                )
+            }
+            Expr::Call(function, _) => matches!(function.returns(), Returns::String | Returns::Double),
+            _ => false,
+        };
+        let key = self.attempt(|this| this.lower(key).filter(|_| is_ordered))?;
+        if !self.note_texts(key, false) {
+            self.note_failure(self.query().expr(key));
+        }
+        Some(())
+    }
+
+    /// What a test against constants asks of the whole document: that it holds for some tuple of `for` and `let` clauses.
+    /// This is for tests that are about several variables, or about one that is not bound to the nodes of a path.
+    pub(super) fn looped(&mut self, clauses: &[&Clause], condition: &Expr) -> Option<Need> {
+        let filter = self.attempt(|this| {
+            let (binders, test) = this.lower_loops(clauses, condition)?;
+            let before = this.faults.len();
+            this.note_faults(test)?;
+            // The other faults mention no variable.
+            for at in before..this.faults.len() {
+                if let Filter::Fails(value) = this.query().expr(this.faults[at]) {
+                    let values = this.bound(&binders, Binder::For, value);
+                    this.faults[at] = this.builder.expr(Filter::Fails(values));
+                }
+            }
+            Some(this.bound(&binders, Binder::Some, test))
+        })?;
+        Some(Need::exact(filter, false))
+    }
+
+    /// Where a sequence fails for some tuple of the clauses, if it can; `None` if that cannot be said.
+    pub(super) fn looped_faults(&mut self, clauses: &[&Clause], sequence: &Expr) -> Option<Option<ExprId>> {
+        self.attempt(|this| {
+            let (binders, items) = this.lower_loops(clauses, sequence)?;
+            let items = this.bound(&binders, Binder::For, items);
+            Some(this.query().facts(items).can_fail().then(|| this.builder.expr(Filter::Fails(items))))
+        })
+    }
+
+    /// Takes something as it is, and leaves nothing behind if that does not succeed.
+    fn attempt<T>(&mut self, lower: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         self.lowerings = self.lowerings.checked_sub(1)?;
         let before = (self.builder.cells.len(), self.builder.constants.len(), self.faults.len());
-        let filter = self.lower(condition).filter(|test| self.note_faults(*test).is_some());
-        if filter.is_none() || self.builder.cells.len() > MAX_CELLS {
+        let lowered = lower(self).filter(|_| self.builder.cells.len() <= MAX_CELLS);
+        if lowered.is_none() {
             self.builder.cells.truncate(before.0);
             self.builder.constants.truncate(before.1);
             self.faults.truncate(before.2);
-            return None;
         }
-        Some(Need { filter, is_exact: false, is_clear: true })
+        lowered
     }
 
-    /// The cells of a condition, with the node that it is about as their context.
-    fn lower(&mut self, condition: &Expr) -> Option<ExprId> {
+    /// The cells of the clauses that an expression depends on, outermost first, and its own.
+    fn lower_loops(&mut self, clauses: &[&Clause], expr: &Expr) -> Option<(Binders, ExprId)> {
+        if self.reader != Reader::Index {
+            return None;
+        }
+        let (mut used, mut needed) = (Vec::new(), Vec::new());
+        variables(expr, &mut used);
+        for clause in clauses.iter().rev() {
+            // A position stays unbound, and so is not lowered.
+            let (own, value) = match clause {
+                Clause::For { slot, sequence, .. } if used.contains(slot) => {
+                    (Clause::For { slot: *slot, position: None, sequence: sequence.clone() }, sequence)
+                }
+                Clause::Let { slot, value } if used.contains(slot) => ((*clause).clone(), value),
+                _ => continue,
+            };
+            variables(value, &mut used);
+            needed.insert(0, own);
+        }
+        let count = needed.len();
+        let loops = Expr::Flwor(Box::new(Flwor { clauses: needed, result: expr.clone() }));
+        let (canonical, _) = Rewriter::new(&Meanings::default(), 1, Expr::Root).rewrite(&loops)?;
+        let (mut binders, mut body) = (Vec::new(), self.cells_of(canonical)?);
+        for _ in 0..count {
+            let Filter::Bind(binder, slot, value, inner) = self.query().expr(body) else { return None };
+            binders.push((binder, slot, value));
+            body = inner;
+        }
+        Some((binders, body))
+    }
+
+    /// An expression inside of clauses, with `each` in the place of `for`.
+    fn bound(&mut self, binders: &[(Binder, Slot, ExprId)], each: Binder, body: ExprId) -> ExprId {
+        binders.iter().rev().fold(body, |body, &(binder, slot, value)| {
+            self.builder.expr(Filter::Bind(if binder == Binder::For { each } else { binder }, slot, value, body))
+        })
+    }
+
+    /// The cells of a canonical expression, if XPath has all of it and it has no variable but 0, which is the context.
+    fn cells_of(&mut self, mut expr: Expr) -> Option<ExprId> {
+        let mut is_xpath = true;
+        expr.visit(&mut |expr| {
+            is_xpath &= !matches!(expr, Expr::Path(path) if is_long(&path.steps));
+            let Expr::Flwor(flwor) = expr else { return };
+            if let Some(Clause::Where(condition)) = flwor.clauses.pop_if(|clause| matches!(clause, Clause::Where(_))) {
+                let result = std::mem::replace(&mut flwor.result, Expr::Root);
+                flwor.result = Expr::If(Box::new(condition), Box::new(result), Box::new(Expr::Sequence(Vec::new())));
+            }
+            let is_plain = |clause: &Clause| matches!(clause, Clause::Let { .. } | Clause::For { position: None, .. });
+            is_xpath &= flwor.clauses.iter().all(is_plain);
+        });
+        if !is_xpath {
+            return None;
+        }
+        let mut lowering = Lowering::of_filter(&mut self.builder, self.symbols, false);
+        lowering.context_variable = Some(0);
+        let root = lowering.expr(&expr);
+        let has_cells = lowering.hosted.is_empty();
+        (has_cells && !self.query().facts(root).has_variables()).then_some(root)
+    }
+
+    /// The cells of an expression, with the node that it is about as their context.
+    fn lower(&mut self, expr: &Expr) -> Option<ExprId> {
         let mut meanings = Meanings::default();
         let context = match self.scope {
             Scope::Inner(_) => return None,
-            Scope::Predicate if !is_condition(condition) => return None,
             Scope::Predicate => Expr::Variable(0),
             Scope::Document => Expr::Root,
             Scope::Variable(slot) => {
-                meanings.insert(slot, Expr::Variable(0));
+                let node = Expr::Variable(0);
+                meanings.insert(
+                    slot,
+                    if self.atoms.contains(&slot) { Expr::Call(Function::Data, vec![node]) } else { node },
+                );
                 Expr::Root
             }
         };
@@ -76,12 +199,8 @@ impl Translator<'_, '_> {
                 meanings.extend(meaning.filter(|(_, slots)| *slots == 1).map(|(meaning, _)| (*slot, meaning)));
             }
         }
-        let (canonical, _) = Rewriter::new(&meanings, 1, context).rewrite(condition)?;
-        let mut lowering = Lowering::new(&mut self.builder, self.symbols);
-        lowering.context_variable = Some(0);
-        let root = lowering.expr(&canonical);
-        let has_cells = lowering.hosted.is_empty();
-        (has_cells && !self.query().facts(root).has_variables()).then_some(root)
+        let (canonical, _) = Rewriter::new(&meanings, 1, context).rewrite(expr)?;
+        self.cells_of(canonical)
     }
 
     fn query(&self) -> Query<'_> {
@@ -111,8 +230,10 @@ impl Translator<'_, '_> {
                 if function == Function::Matches {
                     let flags = sought.get(1).map_or(Some(""), |flags| self.literal(*flags))?;
                     regex::check(self.literal(sought[0])?, flags).ok()?;
-                } else if self.constants(sought[0])? != ONE_STRING {
-                    return None;
+                } else if self.constants(sought[0]) != Some(ONE_STRING) {
+                    // `contains(' a b ', concat(' ', code, ' '))` asks whether a text is among some.
+                    let is_list = function != Function::ContainsWords && self.constants(*text)? == ONE_STRING;
+                    return (is_list && self.note_texts(sought[0], false)).then_some(());
                 }
                 let takes_many = function == Function::ContainsWords;
                 if !self.note_texts(*text, takes_many) {
@@ -227,6 +348,14 @@ impl Translator<'_, '_> {
         };
         let program = Program { query: own, constants: &self.builder.constants, host: None, is_repeated: false };
         moments.iter().try_fold(None, |_, document| evaluated(program, document).map(Some))?
+    }
+}
+
+/// Adds the variables that an expression mentions.
+fn variables(expr: &Expr, into: &mut Vec<Slot>) {
+    match expr {
+        Expr::Variable(slot) => into.push(*slot),
+        _ => expr.operands_ref().into_iter().for_each(|(operand, _)| variables(operand, into)),
     }
 }
 

@@ -1,9 +1,11 @@
 //! Paths of a query as paths of a filter.
 
+use super::conditions::Need;
 use super::{Scope, Translator};
 use crate::transform::plan::{is_safe, node_test};
 use crate::xpath::ast::{Axis, Expr as Filter, ExprId, NONE, NodeTest, PathStart, Step as FilterStep};
-use crate::xquery::ast::{Expr, Function, Slot, Step};
+use crate::xquery::ast::{Clause, Comparison, Expr, Flwor, Function, Literal, OrderKey, Slot, Step};
+use crate::xquery::calls::reads_focus;
 
 /// Where a path starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,16 +29,18 @@ struct PlainStep {
 pub(super) struct Steps {
     pub(super) start: Start,
     steps: Vec<PlainStep>,
-    /// Whether it leads to no others.
+    /// Whether it leads to no others, and in the same order, wherever none of its faults holds.
     pub(super) is_exact: bool,
     /// Whether the query's path goes on where this one ends.
     pub(super) is_cut: bool,
+    /// Whether the query has the values of these nodes.
+    pub(super) is_atomized: bool,
 }
 
 impl Steps {
     /// The context alone.
     fn here() -> Steps {
-        Steps { start: Start::Context, steps: Vec::new(), is_exact: true, is_cut: false }
+        Steps { start: Start::Context, steps: Vec::new(), is_exact: true, is_cut: false, is_atomized: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -45,13 +49,21 @@ impl Steps {
 
     /// Asks something of the nodes.
     pub(super) fn ask(&mut self, predicate: ExprId) {
+        self.last().predicates.push(predicate);
+    }
+
+    fn last(&mut self) -> &mut PlainStep {
         if self.steps.is_empty() {
             let (axis, test) = (Axis::SelfAxis, NodeTest::Node);
             self.steps.push(PlainStep { axis, test, predicates: Vec::new(), faults: Vec::new() });
         }
-        if let Some(last) = self.steps.last_mut() {
-            last.predicates.push(predicate);
-        }
+        let last = self.steps.len() - 1;
+        &mut self.steps[last]
+    }
+
+    /// Whether the query has these very nodes, or some of them.
+    pub(super) fn are_nodes(&self) -> bool {
+        !self.is_cut && !self.is_atomized
     }
 
     /// The same path up to each node at which a predicate fails.
@@ -71,9 +83,33 @@ impl Steps {
     }
 }
 
+/// Whether a predicate only looks at positions, and can not fail.
+pub(super) fn is_position(predicate: &Expr) -> bool {
+    match predicate {
+        Expr::Literal(Literal::Integer(_)) | Expr::Call(Function::Last | Function::Position, _) => true,
+        Expr::Compare(Comparison::General(_) | Comparison::Value(_), a, b) => {
+            [a, b].iter().all(|operand| !matches!(***operand, Expr::Compare(..)) && is_position(operand))
+        }
+        _ => false,
+    }
+}
+
+/// Whether an expression reads the context item that it is evaluated with.
+fn uses_focus(expr: &Expr) -> bool {
+    match expr {
+        Expr::Context => true,
+        Expr::Call(function, arguments) if reads_focus(*function, arguments.len()) => true,
+        _ => expr.operands_ref().into_iter().any(|(operand, is_focused)| !is_focused && uses_focus(operand)),
+    }
+}
+
 impl<'e> Translator<'e, '_> {
-    /// The nodes of an expression, if it is a path or a variable.
+    /// The nodes of an expression, if it is a path or a variable, or chooses among the nodes of one.
     pub(super) fn steps(&mut self, expr: &'e Expr) -> Option<Steps> {
+        self.deeper(|this| this.steps_of(expr))
+    }
+
+    fn steps_of(&mut self, expr: &'e Expr) -> Option<Steps> {
         let start = |start: Start| Some(Steps { start, ..Steps::here() });
         match expr {
             Expr::Root => start(Start::Document),
@@ -82,14 +118,38 @@ impl<'e> Translator<'e, '_> {
             Expr::Context => start(Start::Document),
             Expr::Variable(slot) => match self.lets.get(slot).copied() {
                 // What a variable means does not depend on the predicate that it stands in.
-                Some(value) if self.scope == Scope::Predicate => {
-                    self.within(Scope::Document, |this| this.steps(value)).0
-                }
+                Some(value) if self.is_in_predicate() => self.within(Scope::Document, |this| this.steps(value)).0,
                 Some(value) => self.steps(value),
-                None if [Scope::Variable(*slot), Scope::Inner(*slot)].contains(&self.scope) => start(Start::Context),
-                None => start(Start::Variable(*slot)),
+                None => {
+                    let is_context = [Scope::Variable(*slot), Scope::Inner(*slot)].contains(&self.scope);
+                    let start = if is_context { Start::Context } else { Start::Variable(*slot) };
+                    Some(Steps { start, is_atomized: self.atoms.contains(slot), ..Steps::here() })
+                }
             },
-            Expr::Call(Function::Data, arguments) => self.steps(arguments.first()?),
+            Expr::Call(Function::Data, arguments) => {
+                Some(Steps { is_atomized: true, ..self.steps(arguments.first()?)? })
+            }
+            Expr::Call(Function::DistinctValues, arguments) if arguments.len() == 1 => {
+                Some(Steps { is_atomized: true, is_exact: false, ..self.steps(&arguments[0])? })
+            }
+            Expr::Call(
+                Function::Head | Function::Reverse | Function::Subsequence | Function::Tail | Function::Unordered,
+                arguments,
+            ) if arguments[1..].iter().all(|other| self.is_constant_number(other)) => {
+                Some(Steps { is_exact: false, ..self.steps(&arguments[0])? })
+            }
+            Expr::Filter(primary, predicates) => {
+                let mut steps = self.steps(primary).filter(Steps::are_nodes)?;
+                for predicate in predicates {
+                    if is_position(predicate) {
+                        steps.is_exact = false;
+                    } else {
+                        self.restrict(&mut steps, Scope::Predicate, predicate);
+                    }
+                }
+                Some(steps)
+            }
+            Expr::Flwor(flwor) => self.returned(flwor),
             Expr::Path(path) => {
                 let mut steps = self.steps(&path.start)?;
                 for step in &path.steps {
@@ -106,24 +166,99 @@ impl<'e> Translator<'e, '_> {
 
     fn push(&mut self, steps: &mut Steps, step: &'e Step) {
         let test = match step {
-            Step::Axis { axis, test, .. } => node_test(*axis, test, self.symbols),
-            Step::Expr(_) => None,
+            Step::Axis { axis, test, .. } if !steps.is_atomized => node_test(*axis, test, self.symbols),
+            _ => None,
         };
         let (Step::Axis { axis, predicates, .. }, Some(test)) = (step, test) else {
             (steps.is_exact, steps.is_cut) = (false, true);
             return;
         };
-        let mut made = PlainStep { axis: *axis, test, predicates: Vec::new(), faults: Vec::new() };
+        steps.steps.push(PlainStep { axis: *axis, test, predicates: Vec::new(), faults: Vec::new() });
+        // A position depends only on the predicates of its own step.
+        let was_exact = std::mem::replace(&mut steps.is_exact, true);
         for predicate in predicates {
-            let (need, faults) = self.within(Scope::Predicate, |this| this.condition(predicate));
-            made.predicates.extend(need.filter);
-            made.faults.extend(faults);
-            if !need.is_clear && !is_safe(predicate) {
-                made.faults.push(NONE);
+            let position = match predicate {
+                _ if !steps.is_exact => None,
+                Expr::Literal(Literal::Integer(position)) if *position > 0 => {
+                    Some(self.builder.number(*position as f64))
+                }
+                Expr::Call(Function::Last, _) => Some(self.builder.call(Function::Last, &[])),
+                _ => None,
+            };
+            match position {
+                Some(position) => steps.ask(position),
+                None => self.restrict(steps, Scope::Predicate, predicate),
             }
-            steps.is_exact &= need.is_exact;
         }
-        steps.steps.push(made);
+        steps.is_exact &= was_exact;
+    }
+
+    /// Asks a condition of the nodes, which are the context of `scope`.
+    fn restrict(&mut self, steps: &mut Steps, scope: Scope, condition: &'e Expr) {
+        // Their value may be a number, which a predicate takes as a position.
+        let is_position = scope == Scope::Predicate && matches!(condition, Expr::Variable(_) | Expr::If(..));
+        let (need, faults) =
+            self.within(scope, |this| if is_position { Need::UNKNOWN } else { this.condition(condition) });
+        steps.last().predicates.extend(need.filter);
+        steps.last().faults.extend(faults);
+        if !need.is_clear && !is_safe(condition) {
+            steps.last().faults.push(NONE);
+            self.rough += 1;
+        }
+        steps.is_exact &= need.is_exact;
+    }
+
+    /// The variable of a FLWOR expression with one `for` clause, and the nodes that its `where` clause leaves.
+    pub(super) fn bound_nodes(&mut self, flwor: &'e Flwor) -> Option<(Slot, Steps)> {
+        if self.is_in_predicate() {
+            return None;
+        }
+        let mut bound: Option<(Slot, Steps)> = None;
+        for clause in &flwor.clauses {
+            match (clause, &mut bound) {
+                (Clause::Let { slot, value }, _) => _ = self.lets.insert(*slot, value),
+                (Clause::For { slot, sequence, .. }, None) => {
+                    bound = Some((*slot, self.steps(sequence).filter(Steps::are_nodes)?));
+                }
+                (Clause::Where(condition), Some((slot, steps))) => {
+                    self.restrict(steps, Scope::Variable(*slot), condition);
+                }
+                (Clause::OrderBy(_), Some((_, steps))) => steps.is_exact = false,
+                _ => return None,
+            }
+        }
+        bound
+    }
+
+    /// The nodes of a FLWOR expression that returns those of its variable, or their children.
+    fn returned(&mut self, flwor: &'e Flwor) -> Option<Steps> {
+        let (slot, mut steps) = self.bound_nodes(flwor)?;
+        let keys = if let Some(Clause::OrderBy(keys)) = flwor.clauses.last() { &keys[..] } else { &[] };
+        let (below, faults) = self.within(Scope::Variable(slot), |this| {
+            keys.iter().all(|key| this.key(key)).then(|| this.steps(&flwor.result))?
+        });
+        // Other axes may lead to one node several times.
+        let is_child = |step: &PlainStep| matches!(step.axis, Axis::Child | Axis::Attribute | Axis::SelfAxis);
+        let below = below.filter(|own| own.start == Start::Context && !own.is_cut && own.steps.iter().all(is_child))?;
+        steps.last().faults.extend(faults);
+        // The children of nested nodes come in another order.
+        steps.is_exact &= below.is_exact && below.is_empty();
+        steps.is_atomized = below.is_atomized;
+        steps.steps.extend(below.steps);
+        Some(steps)
+    }
+
+    /// Notes where a key of `order by` fails; false if that cannot be said.
+    pub(super) fn key(&mut self, key: &'e OrderKey) -> bool {
+        if let Some(nodes) = self.steps(&key.key).filter(|steps| !steps.is_cut).and_then(|steps| self.nodes(&steps)) {
+            self.note_several(nodes);
+            return true;
+        }
+        self.number(&key.key).is_some() || self.lowered_key(&key.key).is_some()
+    }
+
+    fn is_in_predicate(&self) -> bool {
+        matches!(self.scope, Scope::Predicate | Scope::Inner(_))
     }
 
     /// Translates something in another scope; with what makes it fail there.
@@ -157,6 +292,7 @@ impl<'e> Translator<'e, '_> {
     pub(super) fn resolved(&self, mut expr: &'e Expr) -> &'e Expr {
         while let Expr::Variable(slot) = expr
             && let Some(value) = self.lets.get(slot)
+            && !(self.is_in_predicate() && uses_focus(value))
         {
             expr = value;
         }

@@ -62,7 +62,7 @@ fn value(expr: &Expr) -> Option<Value> {
 /// What is left of a query where all that it [asks] for gives nothing, if that may fail.
 ///
 /// Texts and elements that have no part in it become dots, so that many queries have one rest.
-pub(super) fn rest(query: &Expr) -> Option<Expr> {
+pub fn rest(query: &Expr) -> Option<Expr> {
     let mut may_fail = false;
     let rest = reduced(query, &mut may_fail);
     rest.filter(|_| may_fail)

@@ -16,7 +16,7 @@ mod template;
 
 pub use compile::{Compiled, Rest, compile};
 pub use conditions::{Condition, ConditionId, ConditionKind, Constant};
-pub use failing::is_safe;
+pub use failing::{is_safe, rest};
 pub(super) use streams::node_test;
 pub use streams::{PathId, Route, Stream, StreamId};
 pub use template::{is_plain, listed};

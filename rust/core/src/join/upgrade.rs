@@ -1,0 +1,197 @@
+//! Tuples that were stored before thresholds became parameters of paths.
+//!
+//! Such a state has a source or a pattern node for each threshold, and no measures. Its names are those of a population
+//! that is compiled *as written*. A node that was selected with a threshold has at least the measure of that threshold's
+//! bound. So the tuples of one root merge into one, with the largest of those bounds as its measures, and that tuple
+//! passes the bounds of exactly the queries that had a tuple before.
+
+use super::bounds::measure_text;
+use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, Reading, SourceId, SourceKind};
+use super::population::Population;
+use super::state::State;
+use super::thresholds::thresholds_of;
+use super::tuple::{Cell, DocumentId, NOT_POSTED, Tuple};
+use super::values::{TupleId, key_of};
+use super::witnesses::Binding;
+use crate::document::NodeId;
+use crate::xpath::parser::QueryLimits;
+use foldhash::fast::FixedState;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+
+type Map<K, V> = hashbrown::HashMap<K, V, FixedState>;
+
+/// A population as written, and what its parts are in the current population.
+#[derive(Debug)]
+pub(super) struct Upgrade {
+    pub(super) written: Population,
+    /// Several, where blocks have equal paths but for their thresholds, and in another order.
+    definitions: Map<DefinitionId, SmallVec<[DefinitionId; 1]>>,
+    /// The edges of current queries as written.
+    edges: Map<(QueryId, EdgeId), EdgeId>,
+}
+
+impl Upgrade {
+    /// `None` if the population has no thresholds, and so is as written.
+    pub(super) fn new(population: &Population) -> Option<Upgrade> {
+        if !population.has_thresholds() {
+            return None;
+        }
+        // Compiling a subscription again finds the parts that it has.
+        let mut current = population.clone().with_limits(QueryLimits::STORED);
+        let written = Population::as_written(population.cost_limit());
+        let mut upgrade = Upgrade { written, definitions: Map::default(), edges: Map::default() };
+        for (_, subscription) in population.subscriptions().iter() {
+            let registration = subscription.registration();
+            let [before, after] = [&mut upgrade.written, &mut current].map(|one| one.parts_of(&registration));
+            for ((before, after), step) in before.iter().zip(&after).zip(&subscription.steps) {
+                for (before, after) in before.definitions.iter().zip(&after.definitions) {
+                    let targets = upgrade.definitions.entry(*before).or_default();
+                    if !targets.contains(after) {
+                        targets.push(*after);
+                    }
+                }
+                let edges = after.edges.iter().zip(&before.edges);
+                upgrade.edges.extend(edges.map(|(after, before)| ((*step, *after), *before)));
+            }
+        }
+        Some(upgrade)
+    }
+
+    /// An edge of a current query as written.
+    pub(super) fn edge(&self, query: QueryId, edge: EdgeId) -> EdgeId {
+        self.edges[&(query, edge)]
+    }
+
+    /// The current sources that take the tuples of a source as written.
+    pub(super) fn sources(&self, population: &Population, written: SourceId) -> impl Iterator<Item = SourceId> {
+        let root = self.written.parts().sources[written].definitions[0];
+        self.definitions[&root].iter().map(|root| population.parts().definitions[*root].key.source)
+    }
+
+    /// The bounds of a definition as written.
+    fn bounds(&self, written: DefinitionId) -> Vec<i64> {
+        let key = &self.written.parts().definitions[written].key;
+        if matches!(self.written.parts().sources[key.source].kind, SourceKind::Found(_)) {
+            return Vec::new();
+        }
+        let path = self.written.paths().get(key.path);
+        let (_, root, constants) = path.parts();
+        thresholds_of(path.query(), root).iter().map(|threshold| threshold.bound(constants)).collect()
+    }
+}
+
+/// What is known of a bound node.
+#[derive(Debug, Default)]
+struct Known {
+    /// The keys of its values.
+    values: BTreeMap<OperandId, Box<[u8]>>,
+    measures: BTreeMap<OperandId, i64>,
+}
+
+/// The tuples of one root so far.
+#[derive(Debug, Default)]
+struct Merged {
+    /// By depth, definition, and the nodes from the root down: the order of a tuple's bindings.
+    nodes: BTreeMap<(usize, DefinitionId, Vec<NodeId>), Known>,
+    /// The tuple that the state keeps of them, and until when.
+    kept: Option<(TupleId, i64)>,
+}
+
+/// A source, the roots of a tuple in their documents, and the nodes of what a query found.
+type Root = (SourceId, Vec<(DocumentId, NodeId)>, Vec<NodeId>);
+
+/// Merges tuples as written while a state is read.
+#[derive(Debug, Default)]
+pub(super) struct Merger(Map<Root, Merged>);
+
+impl Merger {
+    /// Keeps a tuple as written until a time, merged with those of its root that came before.
+    pub(super) fn keep(
+        &mut self,
+        upgrade: &Upgrade,
+        population: &Population,
+        state: &mut State,
+        written: Tuple,
+        until: i64,
+    ) {
+        for source in upgrade.sources(population, written.source) {
+            let roots = written.parts.iter().map(|part| (part.document, part.root)).collect();
+            let found = written.bindings.iter().filter(|_| written.parts.len() > 1).map(|binding| binding.node);
+            let merged = self.0.entry((source, roots, found.collect())).or_default();
+            merged.add(upgrade, population, state, &written, source);
+            let tuple = Tuple { serial: written.serial, ..merged.tuple(population, state, &written, source) };
+            let until = merged.kept.map_or(until, |(_, before)| until.max(before));
+            // The new tuple comes first, so that its documents stay in the state.
+            if let Some((before, _)) = merged.kept.replace((state.keep_until(population, tuple, until), until)) {
+                state.expire(before);
+            }
+        }
+        state.discard(written);
+    }
+}
+
+/// A tuple as written, alone, as a tuple of one of its current sources.
+pub(super) fn upgraded(
+    upgrade: &Upgrade,
+    population: &Population,
+    state: &mut State,
+    written: &Tuple,
+    source: SourceId,
+) -> Tuple {
+    let mut merged = Merged::default();
+    merged.add(upgrade, population, state, written, source);
+    merged.tuple(population, state, written, source)
+}
+
+impl Merged {
+    fn add(&mut self, upgrade: &Upgrade, population: &Population, state: &State, written: &Tuple, source: SourceId) {
+        let (parts, written_parts) = (population.parts(), upgrade.written.parts());
+        let mut cells: Vec<Vec<&Cell>> = vec![Vec::new(); written.bindings.len()];
+        written.cells.iter().for_each(|cell| cells[cell.binding as usize].push(cell));
+        // For each binding, the nodes from the root down to it.
+        let mut ways: Vec<Vec<NodeId>> = Vec::with_capacity(written.bindings.len());
+        for (binding, cells) in written.bindings.iter().zip(cells) {
+            let mut way = ways.get(binding.parent as usize).cloned().unwrap_or_default();
+            way.push(binding.node);
+            for id in upgrade.definitions.get(&binding.definition).into_iter().flatten() {
+                let definition = &parts.definitions[*id];
+                let above = definition.key.parent.map(|parent| (way.len() - 1, parent, way[..way.len() - 1].to_vec()));
+                if definition.key.source != source || above.is_some_and(|above| !self.nodes.contains_key(&above)) {
+                    continue;
+                }
+                let known = self.nodes.entry((way.len(), *id, way.clone())).or_default();
+                let bounds = upgrade.bounds(binding.definition);
+                for operand in &definition.operands {
+                    let reading = parts.operands[*operand].reading;
+                    if let Reading::Measure(number) = reading {
+                        let measure = known.measures.entry(*operand).or_insert(i64::MIN);
+                        *measure = bounds[number as usize].max(*measure);
+                    } else if let Some(cell) =
+                        cells.iter().find(|cell| written_parts.operands[cell.operand].reading == reading)
+                    {
+                        known.values.insert(*operand, state.values.key(cell.value).into());
+                    }
+                }
+            }
+            ways.push(way);
+        }
+    }
+
+    fn tuple(&self, population: &Population, state: &mut State, written: &Tuple, source: SourceId) -> Tuple {
+        let mut places: Map<(DefinitionId, &[NodeId]), u32> = Map::default();
+        let (mut bindings, mut cells) = (Vec::new(), Vec::new());
+        for (((depth, definition, way), known), place) in self.nodes.iter().zip(0..) {
+            places.insert((*definition, way), place);
+            let above = population.parts().definitions[*definition].key.parent;
+            let parent = above.map_or(0, |above| places[&(above, &way[..depth - 1])]);
+            bindings.push(Binding { definition: *definition, parent, node: way[depth - 1] });
+            let mut push = |operand: OperandId, key: &[u8]| {
+                cells.push(Cell { operand, binding: place, value: state.values.acquire_key(key), place: NOT_POSTED });
+            };
+            known.values.iter().for_each(|(operand, key)| push(*operand, key));
+            known.measures.iter().for_each(|(operand, measure)| push(*operand, &key_of(&measure_text(*measure))));
+        }
+        state.restored(population, source, written.version, written.time, written.parts.clone(), bindings, cells)
+    }
+}

@@ -1,0 +1,115 @@
+"""Subscriptions that differ in their thresholds share their work, and get the answers that each would get alone."""
+
+from collections import Counter
+from datetime import timedelta
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
+from tests.property.profiles import PAIRS, SEED
+from tests.property.test_transformation_populations import answers
+from tests.support.drivers import engine
+from tests.support.generators import thresholds
+
+SETTINGS = JoinSettings(lateness=timedelta(seconds=3))
+ROUNDS = max(4, PAIRS // 15_000)
+
+
+def documents(random: Random, count: int) -> list[Document]:
+    return [Document(name, text, timestamp=time) for name, text, time in thresholds.orders(random, count)]
+
+
+def told(broker: Broker, document: Document) -> list[tuple[str, str, str | None]]:
+    report = broker.publish(document)
+    assert not report.dead_letters
+    return [(one.subscription_id, one.notification_id, one.result) for one in report]
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS))
+def test_joins_agree_with_those_that_share_no_threshold(seed: int, tmp_path: Path) -> None:
+    """Also while joins come and go, and across a restart."""
+    random = Random(seed)
+    queries = thresholds.joins(random, 200)
+    shared, apart = brokers = [Broker(BrokerSettings(joins=SETTINGS)) for _ in range(2)]
+    notified = 0
+    for number, document in enumerate(documents(random, 24)):
+        if number % 8 == 0:
+            changed = random.sample(range(len(queries)), 100)
+            for hidden, broker in enumerate(brokers):
+                leaving = [at for at in changed if f"s{at}" in broker]
+                for at in leaving:
+                    broker.unregister(f"s{at}")
+                coming = [(f"s{at}", queries[at][hidden], "xscl") for at in changed if at not in leaving]
+                assert not broker.register_many(coming).refused
+        if number == 12:
+            shared.save_state(tmp_path / "state")
+            shared.restore_state(tmp_path / "state")
+        found, wanted = told(shared, document), told(apart, document)
+        assert found == wanted, {queries[int(key[1:])][0] for key, *_ in {*found} ^ {*wanted}}
+        notified += len(wanted)
+    assert notified > 20
+    assert shared.stats()["join_state_units"] < apart.stats()["join_state_units"]
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS // 2))
+def test_joins_in_buckets_agree_with_a_broker(seed: int, tmp_path: Path) -> None:
+    pytest.importorskip("pyspark")
+    from tests.support.drivers.join_buckets import Cluster, Oracle
+
+    random = Random(seed)
+    every = [Subscription(f"s{at}", query, "xscl") for at, (query, _) in enumerate(thresholds.joins(random, 160))]
+    oracle, cluster, stream = Oracle(SETTINGS), Cluster(tmp_path, SETTINGS, 5), documents(random, 20)
+    rows = 0
+    for start in range(0, len(stream), 5):
+        subscriptions = every[start : start + 140]
+        oracle.change(subscriptions)
+        cluster.change(subscriptions)
+        found = cluster.publish(stream[start : start + 5])
+        assert found == oracle.publish(stream[start : start + 5])
+        rows += found.total()
+    assert rows
+
+
+def test_a_document_is_one_unit_for_all_thresholds_and_kept_as_long_as_one_of_them_needs_it() -> None:
+    broker = Broker()
+    query = "/order->o[total > {}][customer->a] FOLLOWED BY{{a = b, {} s}} /ship->s[customer->b]"
+    broker.register_many((f"s{n}", query.format(n, 1 + n), "xscl") for n in range(1, 1001))
+
+    def publish(name: str, total: int, second: int) -> list[str]:
+        text = f"<{name}><total>{total}</total><customer>k</customer></{name}>"
+        document = Document(f"{name} {total}", text, timestamp=thresholds.START + timedelta(seconds=second))
+        return [one.subscription_id for one in broker.publish(document)]
+
+    for total in (1, 10, 500):
+        publish("order", total, 0)
+    assert broker.stats()["join_state_units"] == 2
+    assert publish("ship", 0, 498) == ["s497", "s498", "s499"]
+    assert broker.stats()["join_state_units"] == 1
+    assert broker.stats()["join_pairs"] == 2
+
+
+def test_a_join_is_explained_with_its_own_threshold() -> None:
+    broker = Broker()
+    for limit in (10, 20):
+        broker.register(f"s{limit}", f"/a->x[n > {limit}][k->a] JOIN{{a = b, 1 h}} /b[k->b]", language="xscl")
+    texts = ["<a><n>15</n><k>1</k></a>", "<b><k>1</k></b>"]
+    pair = [Document(text, text, timestamp=thresholds.START) for text in texts]
+    low, high = broker.explain("s10", *pair), broker.explain("s20", *pair)
+    assert (low.matched, high.matched) == (True, False)
+    assert "/a[n > 20]" in str(high)
+    assert "the document has no such node" in str(high)
+
+
+@pytest.mark.parametrize("seed", range(SEED, SEED + ROUNDS))
+def test_transformations_agree_with_the_naive_strategy(seed: int) -> None:
+    """The filters that select them leave out no result and no error."""
+    random = Random(seed)
+    rows = [{"subscription_id": str(at), "query": thresholds.transformation(random)} for at in range(300)]
+    payloads = [thresholds.order(random, oddness).encode() for oddness in [0, 0, 0.05, 0.2] * 4]
+    wanted = answers(engine.transformations(rows, strategy="naive"), payloads)
+    wrong = answers(engine.transformations(rows), payloads) ^ wanted
+    assert not [(rows[int(key)]["query"], payloads[number], *answer) for number, key, *answer in wrong][:3]
+    kinds = Counter(kind for *_, kind in wanted)
+    assert min(kinds[None], kinds["dynamic_error"]) > 200

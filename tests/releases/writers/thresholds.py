@@ -1,0 +1,55 @@
+"""Saves the states of joins that differ in their thresholds: `python thresholds.py SCENARIO FOLDER`.
+
+Releases up to 0.2.0 keep a tuple for each threshold, under a name that holds it. `SCENARIO` is a JSON file with
+`queries` and `documents`, made by `tests.support.generators.thresholds`. Run this from the root of the release's
+checkout, whose driver of hash buckets it uses. The state of a broker and that of the buckets go into `run.tar.xz`.
+"""
+
+import json
+import pickle
+import shutil
+import sys
+import tarfile
+import tempfile
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
+
+SETTINGS = JoinSettings(lateness=timedelta(seconds=3))
+BUCKETS = 5
+BEFORE = 8
+"""So many documents are published before the states are saved."""
+
+
+def scenario(path: Path) -> tuple[list[Subscription], list[Document]]:
+    """The joins and the documents of a scenario."""
+    given = json.loads(path.read_text(encoding="utf-8"))
+    documents = [Document(name, text, timestamp=datetime.fromisoformat(at)) for name, text, at in given["documents"]]
+    return [Subscription(f"s{at}", query, "xscl") for at, query in enumerate(given["queries"])], documents
+
+
+def main(path: Path, target: Path) -> None:
+    """Write the fixture into a new folder."""
+    sys.path.insert(0, ".")
+    from tests.support.drivers.join_buckets import Cluster
+
+    subscriptions, documents = scenario(path)
+    folder = Path(tempfile.mkdtemp())
+    shutil.copy(path, folder / "scenario.json")
+    broker = Broker(BrokerSettings(joins=SETTINGS))
+    assert not broker.register_many(subscriptions).refused
+    broker.publish_many(documents[:BEFORE], together=True)
+    broker.save_state(folder / "joins.state")
+    cluster = Cluster(folder / "buckets", SETTINGS, BUCKETS)
+    cluster.change(subscriptions)
+    cluster.publish(documents[:BEFORE])
+    stores = {label: dict(store) for label, store in cluster.stores.items()}
+    (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
+    target.mkdir(parents=True)
+    with tarfile.open(target / "run.tar.xz", "w:xz") as archive:
+        archive.add(folder, ".")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), Path(sys.argv[2]))
