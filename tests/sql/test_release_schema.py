@@ -12,7 +12,7 @@ import pytest
 from sardonyx import Document
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
-from sardonyx.store import Store
+from sardonyx.store import SavedIndex, Store
 from tests.releases.writers.sql import ORDER, SUBSCRIPTIONS
 from tests.releases.writers.sql_schema import BEYOND_XPATH_1, MEMO, SCHEMA, insert
 from tests.sql.test_embedded import notified
@@ -57,6 +57,14 @@ def test_in_database_matching_goes_on_from_every_position(installed: str, reinst
             heard = [each.notification_id for _, each in listen(store, Position(*position), timeout=0)]
             assert heard == [*ids[read:], *new]
     assert sql(installed, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'") == [(0,)]
+
+
+def test_a_direct_write_is_followed_after_the_upgrade(installed: str, tmp_path: Path) -> None:
+    with Store(installed, schema=SCHEMA) as store:
+        index = SavedIndex(store, tmp_path)
+        sql(installed, f"UPDATE \"{SCHEMA}\".subscription SET query = '/edited' WHERE subscription_id = 'big'")
+        index.refresh()
+        assert index.broker.match("<edited/>") == ["big"]
 
 
 @pytest.mark.parametrize("has_copy", [False, True])

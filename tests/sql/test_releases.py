@@ -20,7 +20,7 @@ from sardonyx import Document
 from sardonyx.errors import SettingsError
 from sardonyx.relational import Matcher, install, listen, update
 from sardonyx.relational.installation import Position
-from sardonyx.store import Store, match_waiting
+from sardonyx.store import SavedIndex, Store, match_waiting
 from sardonyx.store.db import schema
 from sardonyx.store.db.database import has_extras
 from sardonyx.store.db.schema import _known_revisions
@@ -77,6 +77,14 @@ def test_opening_keeps_the_data_and_moves_the_version(old: Database) -> None:
     sql(old, *APPLICATION)
     with unchanged(old, may_add=False):
         Store(old).close()
+
+
+def test_a_direct_write_is_followed_after_the_upgrade(old: Database, tmp_path: Path) -> None:
+    with Store(old) as store:
+        index = SavedIndex(store, tmp_path)
+        sql(old, "UPDATE subscription SET query = '/edited' WHERE subscription_id = 'big'")
+        index.refresh()
+        assert index.broker.match("<edited/>") == ["big"]
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from sardonyx import Document
+from sardonyx.store import tables
 from tests.store.conftest import DAY, SOON, ServiceWay, Way
 
 INSERT = "INSERT INTO subscription (subscription_id, query, version) VALUES ('{}', '{}', 1)"
@@ -64,3 +67,35 @@ def test_an_invalid_query_is_logged_and_stops_nothing(start, kind, caplog):
     way.publish(Document("d", "<a/>"))
     assert way.log() == ["d:good"]
     assert "a subscription is not matched" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "UPDATE subscription SET endpoint = 'second'",
+        "DELETE FROM subscription WHERE subscription_id <> 'b'",
+        "INSERT INTO subscription (subscription_id, query, version, endpoint) VALUES ('a', '/a', 1, 'second') "
+        "ON CONFLICT (subscription_id) DO UPDATE SET endpoint = excluded.endpoint",
+    ],
+    ids=["update", "delete", "upsert"],
+)
+def test_queued_notifications_keep_the_endpoints_of_their_time(start, monkeypatch, statement):
+    monkeypatch.setattr("sardonyx.store.notifications.MANY", 2)
+    way = start(ServiceWay)
+    way.register(("a", "/a"), ("b", "/a"), ("c", "/a"))
+    execute(way, "UPDATE subscription SET endpoint = 'first'")
+    way.publish(Document("d", "<a/>"), Document("e", "<a/>"))
+    assert len(way.column(tables.notification_batch.c.number)) == 4
+    execute(way, statement)
+    assert way.log() == ["d:a", "d:b", "d:c", "e:a", "e:b", "e:c"]
+    assert set(way.column(tables.notification.c.endpoint)) == {"first"}
+
+
+@pytest.mark.parametrize("start", ["sqlite"], indirect=True)
+def test_a_row_that_is_replaced_by_its_number_is_removed(start):
+    way = start(Way)
+    way.register(("old", "/a"))
+    way.publish(Document("d", "<a/>"))
+    execute(way, "REPLACE INTO subscription (number, subscription_id, query, version) VALUES (1, 'new', '/a', 1)")
+    way.publish(Document("e", "<a/>"))
+    assert way.log() == ["d:old", "e:new"]

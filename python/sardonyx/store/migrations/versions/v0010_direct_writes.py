@@ -2,6 +2,7 @@
 
 Whatever follows a store finds changes by their version. The triggers do for a statement in SQL what registration does
 for itself: they raise the store's version, stamp the rows with it, and fill `unregistered` and `former_subscription`.
+Before that they write the queued notifications, which belong to the endpoints that subscriptions had until now.
 """
 
 import sqlalchemy as sa
@@ -15,6 +16,11 @@ _WATCHED = (*_FIELDS, "number", "delay_seconds", "endpoint", "area", "expect_eve
 _KEPT = ", ".join((*_FIELDS, "delay_seconds", "version", "endpoint", "area", "size_bytes"))
 _VERSION = "(SELECT version FROM store)"
 _RAISE_VERSION = "UPDATE store SET version = version + 1;"
+_WRITE_BATCHES = """
+    INSERT INTO notification (document, document_id, subscription_id, endpoint)
+    SELECT b.document, (SELECT d.document_id FROM document AS d WHERE d.number = b.document), named.value,
+        (SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = named.value)
+    FROM {} ORDER BY b.number, named.key;"""
 
 
 def upgrade() -> None:
@@ -42,14 +48,16 @@ def _sqlite() -> list[str]:
     is_direct = "(SELECT is_registering FROM store) IS NULL"
     old = "(SELECT * FROM subscription WHERE number = OLD.number)"
     # INSERT OR REPLACE deletes a row without running its triggers. A join has no rows that go by its number.
-    is_namesake = "subscription_id = NEW.subscription_id AND language <> 'xscl'"
+    is_namesake = "(subscription_id = NEW.subscription_id OR number = NEW.number) AND language <> 'xscl'"
     is_renamed = "number <> NEW.number OR subscription_id <> NEW.subscription_id"
     differs = f"{_row('OLD', _WATCHED)} IS NOT {_row('NEW', _WATCHED)}"
     now = "strftime('%Y-%m-%d %H:%M:%f000', 'now')"
+    batches = _WRITE_BATCHES.format("notification_batch AS b, json_each(b.subscription_ids) AS named")
+    flush = f"{batches} DELETE FROM notification_batch;"
     return [
         f"""CREATE TRIGGER sardonyx_subscription_replacing BEFORE INSERT ON subscription
         WHEN {is_direct} AND EXISTS (SELECT 1 FROM subscription WHERE {is_namesake}) BEGIN
-            {_RAISE_VERSION} {_retired(f"(SELECT * FROM subscription WHERE {is_namesake})")}
+            {_RAISE_VERSION} {flush} {_retired(f"(SELECT * FROM subscription WHERE {is_namesake})")}
             UPDATE subscription SET version = {_VERSION} WHERE {is_namesake};
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_inserted AFTER INSERT ON subscription WHEN {is_direct} BEGIN
@@ -58,7 +66,7 @@ def _sqlite() -> list[str]:
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_updating BEFORE UPDATE OF {", ".join(_WATCHED)} ON subscription
         WHEN {is_direct} AND {differs} BEGIN
-            {_RAISE_VERSION} {_retired(old, is_renamed)}
+            {_RAISE_VERSION} {flush} {_retired(old, is_renamed)}
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_updated AFTER UPDATE OF {", ".join(_WATCHED)} ON subscription
         WHEN {is_direct} AND {differs} BEGIN
@@ -67,7 +75,7 @@ def _sqlite() -> list[str]:
             WHERE number = NEW.number;
         END""",
         f"""CREATE TRIGGER sardonyx_subscription_deleting BEFORE DELETE ON subscription WHEN {is_direct} BEGIN
-            {_RAISE_VERSION} {_retired(old)}
+            {_RAISE_VERSION} {flush} {_retired(old)}
         END""",
     ]
 
@@ -78,14 +86,22 @@ def _postgresql() -> list[str]:
     events = f"INSERT OR DELETE OR UPDATE OF {', '.join(_WATCHED)}"
     run = "EXECUTE FUNCTION sardonyx_record_change()"
     is_renamed = "TG_OP = 'DELETE' OR number <> NEW.number OR subscription_id <> NEW.subscription_id"
+    names = "json_array_elements_text(CAST(b.subscription_ids AS json)) WITH ORDINALITY AS named (value, key)"
     return [
-        # The statement's trigger takes the lock of the version row before any row's, as registration does.
+        # The statement's trigger takes the lock of the version row before any row's, as registration does. It takes
+        # the batches one at a time, because the first of them is the lock of the queue.
         f"""CREATE FUNCTION sardonyx_record_change() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER
         SET search_path = pg_catalog, pg_temp AS $$
+        DECLARE
+            head bigint;
         BEGIN
             PERFORM set_config('search_path', quote_ident(TG_TABLE_SCHEMA) || ', pg_temp', true);
             IF TG_LEVEL = 'STATEMENT' THEN
                 {_RAISE_VERSION}
+                FOR head IN SELECT number FROM notification_batch ORDER BY number LOOP
+                    WITH b AS (DELETE FROM notification_batch WHERE number = head RETURNING *)
+                    {_WRITE_BATCHES.format(f"b, {names}")}
+                END LOOP;
                 IF TG_OP = 'TRUNCATE' THEN {_retired("subscription")}
                 END IF;
                 RETURN NULL;
