@@ -208,9 +208,12 @@ class Index:
     def never_matching(self, subscription_ids: Any) -> list[tuple[int, str]]:
         """Of the filters with these ids (an Arrow string array) those that no document can satisfy: row, and why."""
     def warnings(self, subscription_ids: Any) -> list[tuple[int, str]]:
-        """The same for subscriptions that may mislead, or cannot be indexed."""
-    def unindexed(self, subscription_ids: Any, prefix: str = "") -> list[tuple[int, str]]:
-        """Only the `warnings` of what cannot be indexed; subscriptions whose ids lack the `prefix` do not count."""
+        """The same for subscriptions that may mislead."""
+    def unindexed(self, subscription_ids: Any, prefix: str = "") -> list[tuple[int, int, str]]:
+        """Of these subscriptions the first of each form that is tried one by one with many others: row, form, and why.
+
+        Subscriptions whose ids lack the `prefix` do not count. The form is a hash, which is the same in every index.
+        """
     def published_stream(self, subscription_id: str) -> str | None:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:

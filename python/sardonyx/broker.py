@@ -234,8 +234,9 @@ class Broker(OldBroker):
         """Register a subscription: a `Subscription`, or its id, its query and other fields.
 
         It replaces one with the same id. Raises `SubscriptionError` (`QuerySyntaxError`, `UnboundPrefixError`, ...),
-        and warns of a query that can never match, may mislead, cannot be indexed, or has look-alike characters such as
-        typographic quotes. Use `register_many` for many, because each call makes a generation.
+        and warns of a query that can never match, may mislead, or has look-alike characters such as typographic quotes.
+        Of a form of queries that are tried one by one it warns once, when the broker has 100 of them. Use
+        `register_many` for many, because each call makes a generation.
 
         >>> broker = Broker()
         >>> broker.register(Subscription("entries", "/a:feed/a:entry", namespaces={"a": "http://www.w3.org/2005/Atom"}))
@@ -588,10 +589,11 @@ class Broker(OldBroker):
             drafts.register(subscription)
             return drafts.explain(subscription.subscription_id, document, *others)
         known = self[subscription]
+        unindexed = tuple(reason for *_, reason in self._index.unindexed(pa.array([subscription])))
         if known.language == "xscl":
             joined = self._index.explain_join(subscription, dated([document, *others]))
             hints = unreadable.hints(self._index, subscription, [document, *others])
-            explanation = Explanation.of_join(known, joined, hints)
+            explanation = Explanation.of_join(known, joined, hints + unindexed)
             del joined["serial"], joined["serial_in_tables"]
             return explanation._with({**joined, "state": self._session.state.stats()})
         if others:
@@ -599,7 +601,6 @@ class Broker(OldBroker):
                 f"subscription {subscription!r} is not a join, so it needs one document, not {len(others) + 1}"
             )
         payload, stream, name, arrival = payloads.single(document)
-        unindexed = tuple(reason for _, reason in self._index.unindexed(pa.array([subscription])))
         with payloads.named(name):
             if known.language == "xquery":
                 said = self._index.explain_transformation(subscription, payload, stream, arrival)

@@ -18,8 +18,6 @@ from sardonyx.subscriptions.tabular import SubscriptionBatch
 
 __all__ = ["register_batches", "register_one"]
 
-_MANY_TRIED_ALWAYS = 100
-"""Fewer queries that every document is tried on are not worth a warning."""
 _NEVER_MATCHING_TOLD = 100
 """Of so many filters that can never match `register_batches` says why; of the others how many they are."""
 
@@ -56,7 +54,7 @@ def register_batches(
     handled = hopeless = 0
     cautions = Cautions()
     parts: list[Registered] = []
-    size, generation, always = len(index), index.generation, index.always_candidates
+    size, generation = len(index), index.generation
     for batch in batches:
         warnings.extend(batch.warnings)
         letters = list(batch.refused)
@@ -93,8 +91,7 @@ def register_batches(
         rejected.extend(repeated)
     if hopeless > _NEVER_MATCHING_TOLD:
         warnings.append(f"{hopeless - _NEVER_MATCHING_TOLD:,} more subscriptions can never match")
+    cautions.add_unindexed(index, parts)
     warnings += cautions.warnings()
-    if (more := index.always_candidates - always) > _MANY_TRIED_ALWAYS:
-        warnings.append(f"{more:,} queries have no indexable condition: each is evaluated on every document")
     duration = timedelta(seconds=time.perf_counter() - started)
     return RegisterReport(registered, tuple(rejected), duration, index.generation, tuple(warnings))

@@ -60,7 +60,7 @@ def test_a_misleading_query_is_told_of(client: TestClient) -> None:
 
 
 def test_one_more_of_many_that_are_not_indexed_is_told_of(client: TestClient, service: Service) -> None:
-    form = "/a[b mod {} = c]"
+    form = "/a[substring(b, {}) = c]"
     assert service.register_many([(str(number), form.format(number + 2)) for number in range(99)]).warnings == ()
     (warning,) = client.put("/v1/subscriptions/s", json={"query": form.format(500)}).json()["warnings"]
     assert "100 queries have this form" in warning

@@ -78,11 +78,20 @@ def test_a_condition_without_constants_is_decided_once_for_its_group():
     assert matches(broker, "<r><s d='1' n='2'/><s n='1'/></r>") == [0, *range(2, 1000)]
 
 
-@pytest.mark.parametrize("form", ["//s[@n != {n}]", "//s[@a * {n} > @b]", "//s[not(contains(., 'w{n}'))]"])
+@pytest.mark.parametrize("form", ["//s[substring(., {n}) = @b]", "//s[@a > 3 and concat(., '{n}') = @b]"])
 def test_what_stays_linear_is_reported(form):
-    (warning,) = registered(form, 1000)[1]
-    assert "1000 queries have this form" in warning
+    broker, (warning,) = registered(form, 1000)
+    assert matches(broker, "<s a='5' b='x'>text</s>") == []
+    assert broker.stats()["verified_rows"] == 1000
+    assert "queries have this form" in warning
     assert registered(form, 10)[1] == ()
+
+
+@pytest.mark.parametrize("form", ["//s[@n != {n}]", "//s[@a * {n} > @b]", "//s[not(contains(., 'w{n}'))]"])
+def test_what_is_evaluated_together_is_not_reported(form):
+    broker, warnings = registered(form, 1000)
+    assert len(matches(broker, "<s n='1' a='1' b='0'>w0</s>")) == 999
+    assert (broker.stats()["verified_rows"], warnings) == (0, ())
 
 
 def test_a_comparison_with_true_has_the_meaning_of_its_language():

@@ -9,10 +9,10 @@ from benchmarks.costly_shapes import COSTLY_SHAPES
 from benchmarks.everyday_shapes import EVERYDAY_SHAPES
 from click.testing import CliRunner
 
-from sardonyx import Broker
+from sardonyx import Broker, BrokerSettings
 from sardonyx.cli import main
-from sardonyx.subscriptions.cautions import UNINDEXED
 
+UNINDEXED = "queries have this form"
 DOCUMENT = "<r>" + "<s k='a' m='5' b='x'>text</s>" * 3 + "</r>"
 SLOW = "substring-after(., 'w{n}') = @b"
 FORMS = {
@@ -22,16 +22,28 @@ FORMS = {
     f"//s[@k = 'a' and @m > 3 and {SLOW}]": True,
     f"//s[@k = 'a{{n}}' or {SLOW}]": True,
     "//s[not(matches(., 'w{n}|t'))]": True,
+    f"//s[@k = 'a' and @m < 1{{n}} and {SLOW}]": True,
+    f"//s[(@k = 'a' or @k = 'b{{n}}') and {SLOW}]": True,
+    "//s[@m > 3 and string(x{n}) = @b]": True,
+    "not(//x{n})": True,
     f"//s[@k = 'a{{n}}' and {SLOW}]": False,
-    f"//s[@k = 'a' and @m > 1{{n}} and {SLOW}]": False,
+    f"//s[@k = 'a' and @m > {{n}} and @m < {{n}}.5 and {SLOW}]": False,
+    "//s[@m > 3 and x{n} = @b]": False,
+    "not(//s[@m = {n}])": False,
+    "//s[not(sx:contains-words(., 'w{n}'))]": False,
     f"//s[lower-case(@k) = 'a{{n}}' and {SLOW}]": False,
     "//s[@m > 3 and @m * {n} < 0]": False,
     "//s[@m != {n}]": False,
 }
+LANGUAGES = [
+    (f"//s[{SLOW}]", "xpath"),
+    (f"for $s in //s[{SLOW}] return $s", "xquery"),
+    ("//s->s[not(contains(., 'w{n}'))][@k->a] JOIN{{a = b, 1 s}} //t->t[@k->b]", "xscl"),
+]
 
 
 def is_reported(told):
-    return any(UNINDEXED in str(each) or "no indexable condition" in str(each) for each in told)
+    return any("tried one by one" in str(each) for each in told)
 
 
 def measure(queries, documents, language="xpath"):
@@ -48,6 +60,12 @@ def measure(queries, documents, language="xpath"):
 @pytest.mark.parametrize(("form", "is_linear"), FORMS.items())
 def test_the_warning_is_true(form, is_linear):
     assert measure([form.format(n=n) for n in range(1200)], [DOCUMENT]) == (is_linear, is_linear)
+
+
+@pytest.mark.parametrize(("second", "is_linear"), [("'x', 'y{n}'", True), ("'x{n}', 'y{n}'", False)])
+def test_one_shared_member_of_each_list_makes_a_crowd(second, is_linear):
+    form = f"//s[@k = ('a', 'b') and @b = ({second}) and {SLOW}]"
+    assert measure([form.format(n=n) for n in range(1200)], [DOCUMENT], "xpath3") == (is_linear, is_linear)
 
 
 @pytest.mark.parametrize(
@@ -68,26 +86,55 @@ def test_the_warning_is_true_of_the_shapes_of_the_benchmark(shape):
         *((form, "xpath", is_linear) for form, is_linear in FORMS.items()),
         (f"for $s in //s[@m > 3 and {SLOW}] return $s", "xquery", True),
         (f"for $s in //s[@k = 'a{{n}}' and {SLOW}] return $s", "xquery", False),
+        ("<n>{{count(//x{n})}}</n>", "xquery", True),
+        ("//s->s[not(contains(., 'w{n}'))][@k->a] JOIN{{a = b, 1 s}} //t->t[@k->b]", "xscl", True),
+        ("//s->s[@b = 'w{n}'][@k->a] JOIN{{a = b, 1 s}} //t->t[@k->b]", "xscl", False),
     ],
 )
-def test_single_registrations_are_reported_from_the_hundredth(form, language, is_linear):
+def test_single_registrations_are_reported_once_at_the_hundredth(form, language, is_linear):
     broker, reported = Broker(), []
     for n in range(130):
         with warnings.catch_warnings(record=True) as told:
             warnings.simplefilter("always")
             broker.register(str(n), form.format(n=n), language=language)
         reported += [n] * is_reported(each.message for each in told)
-    assert reported == (list(range(99, 130)) if is_linear else [])
-    assert is_reported(broker.explain("0", DOCUMENT).hints) == is_linear
+    assert reported == ([99] if is_linear else [])
+    documents = [DOCUMENT] * (2 if language == "xscl" else 1)
+    assert is_reported(broker.explain("0", *documents).hints) == is_linear
 
 
-def test_removed_and_equal_queries_do_not_count():
-    broker, form = Broker(), f"//s[{SLOW}]"
-    assert broker.register_many((str(n), form.format(n=n % 90)) for n in range(900)).warnings == ()
-    broker.unregister(str(n) for n in range(900) if n % 90 < 10)
-    assert broker.register_many((f"new{n}", form.format(n=100 + n)) for n in range(19)).warnings == ()
-    (warning,) = broker.register_many([("last", form.format(n=200))]).warnings
+@pytest.mark.parametrize(("form", "language"), LANGUAGES)
+def test_removed_and_equal_queries_do_not_count(form, language):
+    broker = Broker()
+    # Batches of falling sizes stay in segments of their own, which then have the same queries.
+    for numbers in (range(900), range(900, 1000)):
+        assert broker.register_many((str(n), form.format(n=n % 90), language) for n in numbers).warnings == ()
+    broker.unregister(str(n) for n in range(1000) if n % 90 < 10)
+    assert broker.register_many((f"new{n}", form.format(n=100 + n), language) for n in range(19)).warnings == ()
+    (warning,) = broker.register_many([("last", form.format(n=200), language)]).warnings
     assert f"100 {UNINDEXED}" in warning
+
+
+@pytest.mark.parametrize(("form", "language"), LANGUAGES)
+def test_a_file_of_many_batches_gets_one_warning_with_its_place(tmp_path, form, language):
+    path = tmp_path / "queries.jsonl"
+    queries = ["/r"] * 45 + [form.format(n=n) for n in range(250)]
+    rows = (
+        {"id": str(n), "query": query, "language": language if n >= 45 else None} for n, query in enumerate(queries)
+    )
+    path.write_text("\n".join(map(json.dumps, rows)))
+    (warning,) = Broker(BrokerSettings(register_rows=40)).register_many(path).warnings
+    assert warning.startswith(f"{path}:46: subscription '45' is registered, but note: 250 {UNINDEXED}")
+    built = CliRunner().invoke(main, ["index", "build", "-s", str(path), "-o", str(tmp_path / "index.sdx")])
+    assert " ".join(built.output.split()).count(f"250 {UNINDEXED}") == 1
+
+
+def test_counting_a_large_crowd_for_one_subscription_stops_early():
+    broker, form = Broker(), f"//s[{SLOW}]"
+    (warning,) = broker.register_many((str(n), form.format(n=n)) for n in range(10_500)).warnings
+    assert f"note: 10500 {UNINDEXED}" in warning
+    (hint,) = broker.explain("0", DOCUMENT).hints
+    assert hint.startswith(f"more than 10000 {UNINDEXED}")
 
 
 def test_index_info_agrees(tmp_path):

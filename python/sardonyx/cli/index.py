@@ -158,7 +158,8 @@ def info(file: Path, as_json: bool, plot: Path | None) -> None:
         facts = {"index": str(file), "bytes": os.path.getsize(file), **origin, **stats}
         groups = broker.index.groups(_GROUPS_SHOWN)
         ids = pa.array(broker.index.ids())
-        unindexed = [{"subscription_id": ids[row].as_py(), "reason": why} for row, why in broker.index.unindexed(ids)]
+        crowded = broker.index.unindexed(ids)
+        unindexed = [{"subscription_id": ids[row].as_py(), "reason": reason} for row, _, reason in crowded]
         if plot is not None:
             rows = [group["rows"] for group in broker.index.groups(broker.stats()["signatures"])]
             plots.draw_index(plot, file.name, rows, parts_of(facts), len(broker))

@@ -105,6 +105,8 @@ class RegistrationPolicy:
     """By stored id, the `size_bytes` of those rows that have one; it gets the rows as `admit` does."""
     lookups: Lookups = field(default_factory=Lookups)
     """What filters may read with `sx:lookup`."""
+    warns_of_unindexed: bool = True
+    """Whether to report queries that are tried one by one. A caller with an index of all subscriptions asks that."""
 
 
 class Registration:
@@ -208,6 +210,8 @@ class Registration:
             place = None if batch.locate is None else batch.locate(row)
             self._warnings.append(tabular.never_matching(ids[row].as_py(), reason, place))
         self._cautions.add(index, ids, errors.keys() | never.keys(), batch.locate)
+        if self._policy.warns_of_unindexed:
+            self._cautions.add_unindexed(index, self._batches[-1:])
         last = {name: row for row, name in enumerate(ids.to_pylist()) if row not in errors}
         rows = pa.array(sorted(last.values()), pa.int64())
         columns = [*table.take(rows).columns, pa.repeat(len(self._batches) - 1, len(rows)), rows]

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Sequence
+from itertools import accumulate, islice
 
 import pyarrow as pa
 
 from sardonyx import _core
+from sardonyx.subscriptions.duplicates import Registered
 
-__all__ = ["REASONS_TOLD", "UNINDEXED", "Cautions", "caution"]
+__all__ = ["REASONS_TOLD", "Cautions", "caution"]
 
 REASONS_TOLD = 20
-UNINDEXED = "queries have this form"
-"""Words of the warning about subscriptions that are tried one by one."""
+"""So many different warnings of one kind are spelled out."""
 
 
 def caution(subscription_id: str, reason: str, place: str | None = None, others: int = 0) -> str:
@@ -33,6 +35,8 @@ class Cautions:
         self._first: dict[str, tuple[str, str | None]] = {}
         self._counts: Counter[str] = Counter()
         self._untold = 0
+        self._unindexed: dict[int, str] = {}
+        """By form, the warning that its queries are tried one by one."""
 
     def add(
         self, index: _core.Index, ids: pa.ChunkedArray, skipped: Container[int], locate: Callable[[int], str] | None
@@ -48,7 +52,19 @@ class Cautions:
             else:
                 self._untold += 1
 
+    def add_unindexed(self, index: _core.Index, batches: Sequence[Registered]) -> None:
+        """Note the forms of queries in these batches that an index tries one by one."""
+        ids = pa.chunked_array([chunk for batch in batches for chunk in batch.ids.chunks], pa.string())
+        starts = [0, *accumulate(len(batch.ids) for batch in batches)]
+        for row, form, reason in index.unindexed(ids):
+            number = bisect_right(starts, row) - 1
+            locate = batches[number].locate
+            place = None if locate is None else locate(row - starts[number])
+            self._unindexed.setdefault(form, caution(ids[row].as_py(), reason, place))
+
     def warnings(self) -> list[str]:
         """A line for each of the first reasons, and the number of further warnings."""
         told = [caution(name, reason, place, self._counts[reason] - 1) for reason, (name, place) in self._first.items()]
-        return [*told, f"{self._untold:,} more warnings of misleading or slow queries"] if self._untold else told
+        told += islice(self._unindexed.values(), REASONS_TOLD)
+        untold = self._untold + max(0, len(self._unindexed) - REASONS_TOLD)
+        return [*told, f"{untold:,} more warnings of misleading or slow queries"] if untold else told

@@ -304,6 +304,7 @@ impl Index {
                 let (view, ids) = (self.subscriptions.view(), [subscription_id]);
                 found.extend(view.never_matching(&ids).into_iter().map(|(_, reason)| (true, reason)));
                 found.extend(view.warnings(&ids).into_iter().map(|(_, reason)| (false, reason)));
+                found.extend(self.subscriptions.newly_unindexed(subscription_id).map(|reason| (false, reason)));
             }
             Ok((refused, found))
         })?;
@@ -349,8 +350,9 @@ impl Index {
     }
 
     #[pyo3(signature = (subscription_ids, prefix=""))]
-    fn unindexed(&self, py: Python<'_>, subscription_ids: Chunks, prefix: &str) -> PyResult<Vec<(usize, String)>> {
-        work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().unindexed(ids, prefix)))
+    fn unindexed(&self, py: Python<'_>, subscription_ids: Chunks, prefix: &str) -> PyResult<Vec<(usize, u64, String)>> {
+        let found = work(py, || with_ids(&subscription_ids, |ids| self.subscriptions.view().unindexed(ids, prefix)))?;
+        Ok(found.into_iter().map(|unindexed| (unindexed.place, unindexed.form, unindexed.warning)).collect())
     }
 
     fn published_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {

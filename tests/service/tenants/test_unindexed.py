@@ -19,5 +19,13 @@ def test_a_tenant_is_told_of_its_own_crowd_only(site):
     number = operator.publish("shop", "1", "<s/>")["number"]
     said = first.ok("POST", "/v1/explain", {"subscription_id": "s0", "document": number})
     assert [hint[:26] for hint in said["hints"]] == ["100 queries have this form"]
-    (warning,) = operator.subscribe("own", FORM.format(500))["warnings"]
-    assert "211 queries have this form" in warning
+    told = operator.subscribe("own", FORM.format(500))["warnings"]
+    assert sum("211 queries have this form" in warning for warning in told) == 1
+
+
+def test_a_load_is_warned_once_and_counts_what_was_there(site):
+    site.start()
+    tenant = site.tenant("a")
+    (first,), (second,) = load(tenant, range(150)), load(tenant, range(150, 300))
+    assert "note: 150 queries have this form" in first
+    assert "note: 300 queries have this form" in second

@@ -53,7 +53,7 @@ from sardonyx.store.scope import NOTICES
 from sardonyx.store.subscriptions import Registration, RegistrationPolicy
 from sardonyx.store.tenants import Holdings
 from sardonyx.subscriptions import read
-from sardonyx.subscriptions.cautions import REASONS_TOLD, UNINDEXED, caution
+from sardonyx.subscriptions.cautions import REASONS_TOLD, caution
 from sardonyx.subscriptions.lookups import has_lookup
 from sardonyx.subscriptions.tabular import Defaults, row_of
 
@@ -248,7 +248,7 @@ class Account(Queries):
             warnings.append(f"it was suspended: the documents since {since} were not matched with it{state}")
         elif known is not None and known.subscription.language == "xscl" and not known.matches_like(subscription):
             warnings.append("it replaces a different join, so the documents published before no longer join")
-        warnings += (caution(name, reason) for reason in self._unindexed(name))
+        warnings += (caution(name, reason) for reason in self.unindexed_reasons(name))
         warnings += self._publishing.population.update_database()
         warnings += self._publishing.population.undecidable(self.scope.stored(name), self.scope)
         area = None if wishes is None else wishes.area
@@ -297,14 +297,12 @@ class Account(Queries):
         population = self._publishing.population
         lag = population.update_database()
         undecidable = population.undecidable(None, self.scope)
-        # The report already has the warning where this registration alone makes a crowd.
-        is_told = any(UNINDEXED in each for each in report.warnings)
-        crowded = [] if is_told else population.unindexed(registration.ids(), self.scope)
+        crowded = population.unindexed(registration.ids(), self.scope)
         unindexed = (caution(name, reason) for name, reason in crowded[:REASONS_TOLD])
         return replace(report, warnings=(*report.warnings, *unindexed, *lag, *undecidable))
 
-    def _unindexed(self, subscription_id: str) -> list[str]:
-        """The warning if a subscription is tried one by one with many others of this account."""
+    def unindexed_reasons(self, subscription_id: str) -> list[str]:
+        """Why a subscription is tried one by one with many others of this account; empty if it is not."""
         ids = pa.chunked_array([[subscription_id]], pa.string())
         return [reason for _, reason in self._publishing.population.unindexed(ids, self.scope)]
 
@@ -322,6 +320,7 @@ class Account(Queries):
             check_area=read_area,
             publish_refusal=publish_refusal,
             stream_warning=self._stream_warning,
+            warns_of_unindexed=False,
             has_parts=any(profile.document.part for profile in map(self.profile, self.streams) if profile),
             namespaces={name: profile.prefixes for name in self.streams if (profile := self.profile(name))},
             scope=self.scope,
@@ -368,7 +367,7 @@ class Account(Queries):
             )
         elif document.stream is None:
             document = replace(document, stream=self._default_stream)
-        unindexed = self._unindexed(subscription) if isinstance(subscription, str) else []
+        unindexed = self.unindexed_reasons(subscription) if isinstance(subscription, str) else []
         if isinstance(subscription, str):
             known = self.subscription(subscription)
             if known is None:

@@ -57,7 +57,7 @@ def alone(queries: Queries, draft: Subscription, settings: BrokerSettings | None
 
 
 def cautions(broker: Broker | Alone, subscription_id: str) -> list[str]:
-    """Why a subscription of a broker can never match, may mislead or cannot be indexed."""
+    """Why a subscription of a broker can never match, or may mislead."""
     ids = pa.array([subscription_id])
     never = [f"It can never match: {reason}" for _, reason in broker.index.never_matching(ids)]
     return [*never, *(f"Note: {reason}" for _, reason in broker.index.warnings(ids))]

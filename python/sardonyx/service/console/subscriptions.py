@@ -99,6 +99,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
         is_shared = account is service and subscription_id in service.broker
         try:
             notes = cautions(service.broker if is_shared else alone(account, known.subscription), subscription_id)
+            notes += (f"Note: {reason}" for reason in account.unindexed_reasons(subscription_id))
             backtest, hint = _backtest(account, known)
         except SubscriptionError as refusal:  # such as a look-up that was withdrawn; the page can change or remove it
             notes, backtest, hint = [f"It cannot be matched: {refusal.message}"], None, None

@@ -105,9 +105,9 @@ class LiveSubscriptions:
         return ()
 
     def unindexed(self, ids: pa.ChunkedArray, scope: Scope) -> list[tuple[str, str]]:
-        """Those of a scope's ids that are tried one by one with many others of the scope, each with the reason."""
+        """For each form that is tried one by one in many subscriptions of a scope: the first of these ids, and why."""
         found = self.broker.index.unindexed(pc.binary_join_element_wise(scope.prefix, ids, ""), scope.prefix)
-        return [(ids[row].as_py(), reason) for row, reason in found]
+        return [(ids[row].as_py(), reason) for row, _, reason in found]
 
     def undecidable(self, subscription_id: str | None, scope: Scope) -> tuple[str, ...]:
         """Warnings if in-database matching cannot decide this subscription, or any of a scope, or may do so wrongly."""

@@ -1,77 +1,52 @@
-//! Crowds: queries that the index cannot tell apart, so that a document which leads to one is evaluated for each.
+//! The [crowds](Crowds) of filters.
 //!
 //! Filters are in one crowd if they have one form, if their candidates are evaluated row by row, and if they agree in
-//! every constant by which they could be looked up. Forms and crowds are hashes that are the same in every segment.
+//! the constants by which they are looked up. Filters whose forms are too rare for columns are also in a crowd with all
+//! other such filters that ask for the same paths and constants. Forms are hashes that are the same in every segment.
 
 use super::access::accesses;
 use super::segment::{Segment, Signature};
+use super::table::MIN_TABLE_ROWS;
 use crate::pattern::{Atom, AtomTest, Value};
-use crate::xpath::ast::{ConstantRef, Query};
+use crate::population::{Crowds, Member};
+use crate::xpath::ast::{CompareOp, ConstantRef, Query};
 use crate::xpath::symbols::SymbolTable as _;
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
+use smallvec::{SmallVec, smallvec};
 use std::hash::BuildHasher;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A subscription in a crowd. Subscriptions of one variant are evaluated once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Member {
-    /// The hash of the crowd.
-    pub crowd: u64,
-    /// What tells its query from the others of the crowd.
-    pub variant: u32,
-    /// Its number in the segment.
-    pub subscription: u32,
-}
+/// Stands for all rare forms together.
+pub const RARE_FORMS: u64 = 0;
+/// A signature with fewer rows has a rare form.
+const MIN_COMMON_ROWS: usize = 2 * MIN_TABLE_ROWS;
+/// A further list that would put a row in more crowds counts as one constant.
+const MAX_COMBINATIONS: usize = 32;
 
-/// Crowds of one segment.
+/// The forms of those signatures of a segment whose candidates have to be evaluated.
 #[derive(Debug, Default)]
-pub struct Crowds {
-    members: Vec<Member>,
-    largest: usize,
-}
-
-impl FromIterator<Member> for Crowds {
-    fn from_iter<I: IntoIterator<Item = Member>>(members: I) -> Crowds {
-        let mut members: Vec<Member> = members.into_iter().collect();
-        members.sort_unstable();
-        let crowds = members.chunk_by(|a, b| a.crowd == b.crowd);
-        let largest = crowds.map(|crowd| crowd.chunk_by(|a, b| a.variant == b.variant).count()).max().unwrap_or(0);
-        Crowds { members, largest }
-    }
-}
-
-impl Crowds {
-    /// How many variants the largest crowd has.
-    pub fn largest(&self) -> usize {
-        self.largest
-    }
-
-    /// How many variants of a crowd have a subscription that `counts`.
-    pub fn count(&self, crowd: u64, counts: impl Fn(u32) -> bool) -> usize {
-        let later = &self.members[self.members.partition_point(|member| member.crowd < crowd)..];
-        let own = &later[..later.partition_point(|member| member.crowd == crowd)];
-        let variants = own.chunk_by(|a, b| a.variant == b.variant);
-        variants.filter(|variant| variant.iter().any(|member| counts(member.subscription))).count()
-    }
-}
-
-/// The forms of the signatures of a segment.
-#[derive(Debug)]
 pub(super) struct Forms {
-    of_signature: Vec<u64>,
-    /// The signatures that have constants, in the order of their forms.
-    in_order: Vec<u32>,
+    /// By signature; none where postings and their joins decide.
+    of_signature: Vec<Option<u64>>,
+    /// Forms, each with a signature that has it; ascending.
+    in_order: Vec<(u64, u32)>,
     /// The crowds of the forms that somebody has asked for.
     crowds: Mutex<HashMap<u64, Arc<Crowds>, FixedState>>,
 }
 
 impl Forms {
     fn new(segment: &Segment) -> Forms {
-        let (view, hasher) = (segment.view(), FixedState::default());
-        let (mut of_cell, mut of_signature, mut in_order) = (Vec::<u64>::new(), Vec::new(), Vec::new());
-        for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
+        let (view, predicates, hasher) = (segment.view(), segment.predicates(), FixedState::default());
+        let mut is_evaluated = vec![false; view.signature_count() as usize];
+        for run in [predicates.runs, predicates.range_runs, predicates.always_runs].into_iter().flatten() {
+            is_evaluated[run.signature as usize] |= !run.is_decided() && !run.is_conjunctive();
+        }
+        let (mut forms, mut of_cell) = (Forms::default(), Vec::<u64>::new());
+        for number in (0..view.signature_count()).filter(|number| is_evaluated[*number as usize]) {
             // Signatures share their cells, and children come before their parents.
+            let signature = view.signature(number);
             let Query { cells, root } = view.query(&signature);
             for cell in cells.get(of_cell.len()..=root as usize).unwrap_or_default() {
                 let mut below = 0;
@@ -85,20 +60,31 @@ impl Forms {
                 });
                 of_cell.push(hasher.hash_one((bare, below)));
             }
-            of_signature.push(of_cell[root as usize]);
-            in_order.extend((signature.slots > 0).then_some(signature.number));
+            let form = of_cell[root as usize];
+            forms.of_signature.resize(number as usize, None);
+            forms.of_signature.push(Some(form));
+            forms.in_order.extend(with_rare_forms(form, &signature).map(|form| (form, number)));
         }
-        in_order.sort_unstable_by_key(|number| of_signature[*number as usize]);
-        Forms { of_signature, in_order, crowds: Mutex::default() }
+        forms.in_order.sort_unstable();
+        forms
     }
+}
+
+/// The form of a signature if its rows can differ, and [`RARE_FORMS`] if it is rare.
+fn with_rare_forms(form: u64, signature: &Signature) -> impl Iterator<Item = u64> + use<> {
+    let rare = (signature.rows.len() < MIN_COMMON_ROWS).then_some(RARE_FORMS);
+    (signature.slots > 0).then_some(form).into_iter().chain(rare)
 }
 
 /// Finds the crowds of the rows of one signature.
 #[derive(Debug)]
 pub struct CrowdKey {
-    form: u64,
-    /// The slots of the constants by which rows can be looked up.
+    /// A hash of what all rows have in common.
+    base: u64,
+    /// The slots of the constants by which rows are looked up.
     slots: Vec<u32>,
+    /// For each list or `or` its slots, of which a document needs only one. A row is in a crowd for each combination.
+    alternatives: Vec<Vec<u32>>,
 }
 
 impl Segment {
@@ -106,47 +92,85 @@ impl Segment {
         self.forms.get_or_init(|| Forms::new(self))
     }
 
-    /// The form of a signature.
-    pub fn form_of(&self, signature: &Signature) -> u64 {
-        self.forms().of_signature[signature.number as usize]
+    fn form_of(&self, signature: &Signature) -> Option<u64> {
+        self.forms().of_signature.get(signature.number as usize).copied().flatten()
     }
 
-    /// The signatures of a form, if it has constants.
+    /// The forms in whose crowds the rows of a signature may be; its own form comes first.
+    pub fn forms_of(&self, signature: &Signature) -> impl Iterator<Item = u64> + use<> {
+        self.form_of(signature).map(|form| with_rare_forms(form, signature)).into_iter().flatten()
+    }
+
+    /// The signatures whose rows may be in the crowds of a form.
     pub fn signatures_of(&self, form: u64) -> impl Iterator<Item = Signature> + '_ {
-        let Forms { of_signature, in_order, .. } = self.forms();
-        let later = &in_order[in_order.partition_point(|number| of_signature[*number as usize] < form)..];
-        let own = later.iter().take_while(move |number| of_signature[**number as usize] == form);
-        own.map(|number| self.view().signature(*number))
+        let in_order = &self.forms().in_order;
+        let later = &in_order[in_order.partition_point(|(own, _)| *own < form)..];
+        later.iter().take_while(move |(own, _)| *own == form).map(|(_, number)| self.view().signature(*number))
     }
 
-    /// The slots of a signature by which rows can be looked up; none if these are all, so that its rows form no crowd.
-    pub fn crowd_key(&self, signature: &Signature) -> Option<CrowdKey> {
+    /// The key of a signature for one of its forms; none if look-ups tell all its rows apart.
+    pub fn crowd_key(&self, signature: &Signature, form: u64) -> Option<CrowdKey> {
         let (view, mut constants) = (self.view(), Vec::new());
         view.constants(signature, signature.rows.start, &mut constants);
         let (query, pattern) = (view.query(signature), view.pattern(signature, &constants));
         let chosen: Vec<&Atom> = view.access(signature, &pattern).collect();
-        // A value with constants in it is computed for the look-up only where enough rows share these.
-        let is_computed = |atom: &&Atom| match atom.value {
-            Some(Value::Of(expr)) if query.facts(expr).has_constants() => chosen.contains(atom),
+        let shared = || pattern.shared().map(|leaf| &leaf.atom);
+        // A computed value is looked up only where enough rows share it, together with the constants in it.
+        let is_computed = |atom: &Atom| match atom.value {
+            Some(Value::Of(expr)) if form == RARE_FORMS || query.facts(expr).has_constants() => chosen.contains(&atom),
             _ => true,
         };
-        let mut slots = Vec::new();
+        let (mut slots, mut alternatives, mut combinations) = (Vec::new(), Vec::new(), 1);
         for access in accesses(&pattern) {
-            if access.atoms.iter().all(|atom| atom.test.is_looked_up() && is_computed(atom)) {
-                slots.extend(access.atoms.iter().flat_map(|atom| slots_of(atom.test)));
+            if access.atoms.iter().all(|atom| is_selective(atom, shared()) && is_computed(atom)) {
+                let own: Vec<u32> = access.atoms.iter().flat_map(|atom| slots_of(atom.test)).collect();
+                if own.len() > 1 && (combinations == 1 || combinations * own.len() <= MAX_COMBINATIONS) {
+                    combinations *= own.len();
+                    alternatives.push(own);
+                } else {
+                    slots.extend(own);
+                }
             }
         }
         slots.sort_unstable();
         slots.dedup();
-        (slots.len() < signature.slots as usize).then(|| CrowdKey { form: self.form_of(signature), slots })
+        if form == RARE_FORMS {
+            let base = self.hash_of_paths(shared().chain(chosen.iter().copied()));
+            return Some(CrowdKey { base, slots, alternatives });
+        }
+        let looked_up: HashSet<u32, FixedState> = alternatives.iter().flatten().chain(&slots).copied().collect();
+        (looked_up.len() < signature.slots as usize).then_some(CrowdKey { base: form, slots, alternatives })
     }
 
-    /// The crowd of a row, if it is evaluated row by row.
-    pub fn crowd_of(&self, key: &CrowdKey, signature: &Signature, row: u32) -> u64 {
+    /// A hash of the paths of atoms, in any order.
+    fn hash_of_paths<'p>(&self, atoms: impl Iterator<Item = &'p Atom>) -> u64 {
+        let hasher = FixedState::default();
+        let of_path = |atom: &Atom| {
+            atom.path.edges.iter().fold(0_u64, |hash, edge| {
+                hasher.hash_one((hash, edge.kind(), edge.symbol().map(|symbol| self.symbols().resolve(symbol))))
+            })
+        };
+        let mut paths: Vec<u64> = atoms.map(of_path).collect();
+        paths.sort_unstable();
+        paths.dedup();
+        hasher.hash_one(paths)
+    }
+
+    /// A hash of the constants in some slots of a row, and of `start`.
+    fn hash_of_slots(&self, start: u64, signature: &Signature, row: u32, slots: impl Iterator<Item = u32>) -> u64 {
         let (view, hasher) = (self.view(), FixedState::default());
-        key.slots.iter().fold(key.form, |crowd, slot| match view.constant(signature, row, *slot) {
-            ConstantRef::String(text) => hasher.hash_one((crowd, text)),
-            ConstantRef::Number(number) => hasher.hash_one((crowd, number.to_bits())),
+        slots.fold(start, |hash, slot| match view.constant(signature, row, slot) {
+            ConstantRef::String(text) => hasher.hash_one((hash, text)),
+            ConstantRef::Number(number) => hasher.hash_one((hash, number.to_bits())),
+        })
+    }
+
+    /// The crowds of a row, if it is evaluated row by row.
+    pub fn crowds_of(&self, key: &CrowdKey, signature: &Signature, row: u32) -> SmallVec<[u64; 4]> {
+        let common = self.hash_of_slots(key.base, signature, row, key.slots.iter().copied());
+        let with = |crowd: u64, slot: u32| self.hash_of_slots(crowd, signature, row, std::iter::once(slot));
+        key.alternatives.iter().fold(smallvec![common], |crowds: SmallVec<[u64; 4]>, slots| {
+            crowds.into_iter().flat_map(|crowd| slots.iter().map(move |slot| with(crowd, *slot))).collect()
         })
     }
 
@@ -158,10 +182,17 @@ impl Segment {
         }
         let (view, mut members) = (self.view(), Vec::new());
         for signature in self.signatures_of(form) {
-            let Some(key) = self.crowd_key(&signature).filter(|_| view.is_row_wise(&signature)) else { continue };
+            let key = self.crowd_key(&signature, form).filter(|_| form == RARE_FORMS || view.is_row_wise(&signature));
+            let (Some(key), Some(own_form)) = (key, self.form_of(&signature)) else { continue };
             for row in signature.rows.clone() {
-                let member = Member { crowd: self.crowd_of(&key, &signature, row), variant: row, subscription: 0 };
-                members.extend(view.subscriptions_of(row).map(|subscription| Member { subscription, ..member }));
+                let variant = self.hash_of_slots(own_form, &signature, row, 0..signature.slots);
+                for crowd in self.crowds_of(&key, &signature, row) {
+                    members.extend(view.subscriptions_of(row).map(|subscription| Member {
+                        crowd,
+                        variant,
+                        subscription,
+                    }));
+                }
             }
         }
         let crowds = Arc::new(Crowds::from_iter(members));
@@ -170,7 +201,20 @@ impl Segment {
     }
 }
 
-fn slots_of(test: AtomTest) -> std::ops::Range<u32> {
+/// Whether looking up an atom leaves few rows. A threshold leaves all rows on one side of the document's value, unless
+/// one of the `others` bounds that value from the opposite side.
+fn is_selective<'p>(atom: &Atom, mut others: impl Iterator<Item = &'p Atom>) -> bool {
+    let is_upper = |op| matches!(op, CompareOp::Less | CompareOp::LessEqual);
+    match atom.test {
+        AtomTest::Range(op, _) => others.any(|other| {
+            let is_opposite = matches!(other.test, AtomTest::Range(other, _) if is_upper(other) != is_upper(op));
+            is_opposite && other.path == atom.path && other.value == atom.value
+        }),
+        test => test.is_looked_up(),
+    }
+}
+
+fn slots_of(test: AtomTest) -> Range<u32> {
     match test {
         AtomTest::Exists => 0..0,
         AtomTest::OneOf(first, end, _) => first..end,

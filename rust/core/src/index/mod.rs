@@ -36,10 +36,9 @@ pub use builder::SegmentBuilder;
 pub use columns::{Comparand, Comparands, Half, Value};
 pub use compiler::{Compiled, Compiler, Dialect};
 pub use computed::{Computed, Finding};
-pub use crowds::{CrowdKey, Crowds, Member};
+pub use crowds::{CrowdKey, RARE_FORMS};
 pub use error::IndexFormatError;
 pub use segment::{ANY_STREAM, Filter, Segment, Signature, View};
-pub use unindexed::{MANY_UNINDEXED, unindexed_warning};
 pub use zones::{ZONE_ROWS, Zones};
 
 use crate::population::{self, CapacityError, SnapshotSegment};

@@ -9,6 +9,7 @@ pub mod bounds;
 pub mod buckets;
 pub mod budget;
 mod compile;
+mod crowds;
 mod evaluate;
 pub mod explain;
 mod forms;

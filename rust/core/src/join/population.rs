@@ -5,6 +5,7 @@
 
 use super::bounds::{Bound, BoundIndex, Dimension, Measures};
 use super::compile::{Blocks, Compiled, NO_PATH, found, pair, single};
+use super::crowds::Crowds;
 use super::parts::{
     AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
 };
@@ -19,6 +20,7 @@ use crate::index;
 use crate::index::SegmentBuilder;
 use crate::index::Snapshot;
 use crate::matcher::{self, Inverted, Matches, Settings};
+use crate::population::Member;
 use crate::transform::program::Standalone;
 use crate::xpath::ast::Cell;
 use crate::xpath::error::XPathError;
@@ -103,6 +105,9 @@ pub struct Population {
     /// Definitions that have a filter which is outdated, or that are gone and still have one.
     unlisted: Vec<DefinitionId>,
     matcher: Arc<Inverted>,
+    crowds: Crowds,
+    /// Subscriptions whose crowds are known only once their definitions have filters.
+    added: Vec<Arc<str>>,
 }
 
 /// The filters as they were when a population was changed last.
@@ -150,6 +155,8 @@ impl Population {
             wanted: Vec::new(),
             unlisted: Vec::new(),
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
+            crowds: Crowds::default(),
+            added: Vec::new(),
         }
     }
 
@@ -250,6 +257,16 @@ impl Population {
     /// A subscription by its id.
     pub fn find(&self, id: &str) -> Option<&Subscription> {
         self.ids.get(id).map(|number| &self.subscriptions[*number])
+    }
+
+    /// The crowd of a subscription, if it is in one.
+    pub fn crowd_of(&self, id: &str) -> Option<u64> {
+        self.crowds.crowd_of(*self.ids.get(id)?)
+    }
+
+    /// The variants of a crowd that have subscriptions whose ids start with `prefix`.
+    pub fn variants(&self, crowd: u64, prefix: &str) -> impl Iterator<Item = u64> {
+        self.crowds.variants(crowd, move |number| self.subscriptions[number].id.starts_with(prefix))
     }
 
     /// The block and the definition that a definition of a step comes from.
@@ -414,6 +431,7 @@ impl Population {
         };
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
+        self.added.push(id.clone());
         self.ids.insert_mut(id, number);
         Ok(())
     }
@@ -599,8 +617,17 @@ impl Population {
     /// # Panics
     /// If there are more different pattern nodes than one index can number.
     pub fn settle(&mut self) {
-        let began = Instant::now();
         self.is_changing = false;
+        self.list_definitions();
+        for id in std::mem::take(&mut self.added) {
+            if let Some((crowd, variant)) = self.linear_form(&id) {
+                self.crowds.insert(Member { crowd, variant, subscription: self.ids[&id] });
+            }
+        }
+    }
+
+    fn list_definitions(&mut self) {
+        let began = Instant::now();
         let mut wanted = std::mem::take(&mut self.wanted);
         wanted.sort_unstable();
         wanted.dedup();
@@ -640,6 +667,7 @@ impl Population {
     fn remove(&mut self, id: &str) -> bool {
         let Some(number) = self.ids.get(id).copied() else { return false };
         self.ids.remove_mut(id);
+        self.crowds.remove(number);
         let Some(subscription) = self.subscriptions.remove(number) else { return false };
         if let Some(publish) = &subscription.publish {
             self.publishers -= 1;

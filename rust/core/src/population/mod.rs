@@ -9,11 +9,13 @@
 //! snapshot of that moment and repeats the removals that happened meanwhile. What a population holds is the same before
 //! and after, and so is its generation. One merge runs at a time.
 
+mod crowds;
 mod merging;
 mod priority;
 mod replaced;
 mod snapshot;
 
+pub use crowds::{Crowds, Member};
 pub use snapshot::{Generation, Removed, Snapshot, SnapshotSegment};
 
 pub(crate) use priority::work_in_background;

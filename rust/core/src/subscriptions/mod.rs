@@ -17,6 +17,7 @@ pub use condition::{Condition, Wanted, wanted};
 pub use decompose::{Decomposed, decompose};
 pub use register::{Given, Language, Refusal, Refused, said};
 pub use saved::{Loading, Origin};
+pub use unindexed::Unindexed;
 
 use crate::index;
 use crate::join::{self, Joins};
@@ -29,7 +30,7 @@ use crate::xpath::ast::Query;
 use crate::xpath::display::query_text;
 use crate::xpath::symbols::{NameTest, SymbolTable};
 use std::borrow::Cow;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// Subscriptions that change while documents are matched.
 #[derive(Debug)]
@@ -40,6 +41,8 @@ pub struct Subscriptions {
     compiling: Compiling,
     /// Held for moments only: to write by those who replace the three states, to read by those who take them.
     together: RwLock<()>,
+    /// The forms that [`Self::newly_unindexed`] has warned of.
+    reported_forms: Mutex<unindexed::Hashes>,
 }
 
 /// All subscriptions at one moment.
@@ -79,6 +82,7 @@ impl Subscriptions {
             joins: Joins::new(join::Population::new(compiling.limits, cost_limit)),
             compiling,
             together: RwLock::new(()),
+            reported_forms: Mutex::default(),
         }
     }
 

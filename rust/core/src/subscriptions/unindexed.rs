@@ -1,45 +1,137 @@
-//! The warning about subscriptions whose cost grows with their number: those in a large crowd, over all segments.
+//! The warning about subscriptions whose cost grows with their number: those in a large [crowd](Crowds), counted over
+//! all segments.
 
-use super::View;
 use super::screening::{Screen, Suspect};
-use crate::index::{self, CrowdKey, Crowds, MANY_UNINDEXED, Segment, Signature, unindexed_warning};
-use crate::population::{self, SnapshotSegment};
+use super::{Subscriptions, View};
+use crate::index::{self, CrowdKey, RARE_FORMS, Segment, Signature};
+use crate::population::{self, Crowds, SnapshotSegment};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 use std::cell::RefCell;
+use std::hash::{BuildHasher, Hasher};
+use std::rc::Rc;
+use std::sync::{Arc, PoisonError};
 
-/// How many queries of a crowd a segment has for live subscriptions whose ids start with `prefix`.
-fn count<S: population::Segment>(part: &SnapshotSegment<S>, crowds: &Crowds, crowd: u64, prefix: &str) -> usize {
-    crowds.count(crowd, |own| {
+/// A crowd of so many different queries is worth a warning.
+const MANY: usize = 100;
+/// Counting stops after so many queries, or after as many as are asked about, so that asking about one stays cheap.
+const MAX_COUNTED: usize = 10_000;
+
+/// Hashes of forms, crowds or variants.
+pub(super) type Hashes = HashSet<u64, FixedState>;
+
+/// The first of some subscriptions that has a form and is in a large crowd.
+#[derive(Clone, Debug)]
+pub struct Unindexed {
+    /// Its place among the ids.
+    pub place: usize,
+    /// A hash of the form, by which callers avoid repeating the warning.
+    pub form: u64,
+    /// What is slow, and what to do.
+    pub warning: String,
+}
+
+/// One search for large crowds.
+struct Census<'a> {
+    /// Only subscriptions whose ids start with it count.
+    prefix: &'a str,
+    max_counted: usize,
+    /// The forms that were reported before.
+    reported: &'a Hashes,
+    /// By form, what is reported now.
+    found: HashMap<u64, Unindexed, FixedState>,
+    /// The crowds that were counted.
+    counted: Hashes,
+}
+
+impl Census<'_> {
+    fn is_reported(&self, form: u64) -> bool {
+        self.reported.contains(&form) || self.found.contains_key(&form)
+    }
+
+    /// Whether a crowd is met for the first time.
+    fn is_new(&mut self, crowd: u64) -> bool {
+        self.counted.insert(crowd)
+    }
+
+    /// Reports the subscription at a place if the crowd with these variants, which may repeat, is large.
+    fn count(&mut self, place: usize, form: u64, variants: impl Iterator<Item = u64>) {
+        let mut different = Hashes::default();
+        let count = variants.filter(|variant| different.insert(*variant)).take(self.max_counted + 1).count();
+        if count >= MANY {
+            let count = if count > self.max_counted { format!("more than {}", count - 1) } else { count.to_string() };
+            self.found.insert(form, Unindexed { place, form, warning: warning(&count, form) });
+        }
+    }
+}
+
+fn warning(count: &str, form: u64) -> String {
+    let cause = match form {
+        RARE_FORMS => "have different forms, but the same indexed conditions or none",
+        _ => "have this form, and differ in a condition that the index can neither look up nor evaluate together",
+    };
+    format!(
+        "{count} queries {cause}: they are tried one by one on every document that satisfies their other conditions. \
+         Add an indexed condition in which they differ, such as =, contains() or sx:contains-words() \
+         (docs/reference/xpath.md)"
+    )
+}
+
+/// The variants of a crowd in a segment that have live subscriptions whose ids start with `prefix`.
+fn variants<S: population::Segment>(
+    part: &SnapshotSegment<S>,
+    crowds: &Crowds,
+    crowd: u64,
+    prefix: &str,
+) -> impl Iterator<Item = u64> {
+    crowds.variants(crowd, move |own| {
         !part.removed.contains(own) && (prefix.is_empty() || part.segment.id(own).starts_with(prefix))
     })
 }
 
+/// The form of a transformation or join, for reporting it once: a hash of its text without strings and numbers.
+fn form_of_text(query: &str) -> u64 {
+    let (mut hasher, mut quote) = (FixedState::default().build_hasher(), None);
+    for byte in query.bytes() {
+        match (quote, byte) {
+            (None, b'\'' | b'"') => quote = Some(byte),
+            (None, b'0'..=b'9' | b'.' | b'-') => {}
+            (None, _) => hasher.write_u8(byte),
+            (Some(open), _) => quote = (open != byte).then_some(open),
+        }
+    }
+    hasher.finish()
+}
+
+/// The crowds of a form in each segment.
+type CrowdsBySegment = Rc<[Arc<Crowds>]>;
+
 /// Tells the forms of filters that may have a large crowd.
 struct CrowdedForms<'v> {
     filters: &'v index::Snapshot,
-    known: RefCell<HashMap<u64, bool, FixedState>>,
+    known: RefCell<HashMap<u64, Option<CrowdsBySegment>, FixedState>>,
 }
 
 impl CrowdedForms<'_> {
-    fn contains(&self, form: u64) -> bool {
+    /// The crowds of a form, unless all of them are small.
+    fn crowds(&self, form: u64) -> Option<CrowdsBySegment> {
         if let Some(known) = self.known.borrow().get(&form) {
-            return *known;
+            return known.clone();
         }
         let segments = || self.filters.segments.iter().map(|part| &part.segment);
         let mut rows = segments().flat_map(|segment| segment.signatures_of(form)).flat_map(|signature| signature.rows);
         // Most forms are too rare to be worth examining or remembering.
-        rows.nth(MANY_UNINDEXED - 1).is_some() && {
-            let is_crowded = segments().map(|segment| segment.crowds(form).largest()).sum::<usize>() >= MANY_UNINDEXED;
-            self.known.borrow_mut().insert(form, is_crowded);
-            is_crowded
-        }
+        rows.nth(MANY - 1)?;
+        let crowds: CrowdsBySegment = segments().map(|segment| segment.crowds(form)).collect();
+        let crowds = (crowds.iter().map(|crowds| crowds.largest()).sum::<usize>() >= MANY).then_some(crowds);
+        self.known.borrow_mut().insert(form, crowds.clone());
+        crowds
     }
 }
 
 impl Screen for (&CrowdedForms<'_>, &Segment) {
     fn suspects(&mut self, signature: &Signature) -> bool {
-        self.0.contains(self.1.form_of(signature))
+        self.1.forms_of(signature).any(|form| self.0.crowds(form).is_some())
     }
 
     fn stands_out(&mut self, _: &Signature, _: u32) -> bool {
@@ -47,38 +139,96 @@ impl Screen for (&CrowdedForms<'_>, &Segment) {
     }
 }
 
+impl Subscriptions {
+    /// The warning of [`View::unindexed`] about a subscription, unless this method has given it for the form before.
+    pub fn newly_unindexed(&self, id: &str) -> Option<String> {
+        let mut reported = self.reported_forms.lock().unwrap_or_else(PoisonError::into_inner);
+        let Unindexed { form, warning, .. } = self.view().census(&[id], "", &reported).pop()?;
+        reported.insert(form);
+        Some(warning)
+    }
+}
+
 impl View {
-    /// Of the subscriptions with these ids the first of each form that is in a large crowd, by its place among the ids,
-    /// with the warning. Only subscriptions whose ids start with `prefix` count.
-    pub fn unindexed(&self, ids: &[&str], prefix: &str) -> Vec<(usize, String)> {
-        let found = self.unindexed_filters(ids, prefix);
-        found.into_iter().map(|(place, count)| (place, unindexed_warning(count))).collect()
+    /// Of the subscriptions with these ids the first of each form that is in a large crowd, in the order of the ids.
+    /// Only subscriptions whose ids start with `prefix` count.
+    pub fn unindexed(&self, ids: &[&str], prefix: &str) -> Vec<Unindexed> {
+        self.census(ids, prefix, &Hashes::default())
     }
 
-    fn unindexed_filters(&self, ids: &[&str], prefix: &str) -> Vec<(usize, usize)> {
-        let forms = CrowdedForms { filters: &self.filters, known: RefCell::default() };
-        let mut keys: HashMap<(*const Segment, u32), Option<CrowdKey>, FixedState> = HashMap::default();
-        let (mut reported, mut counted): (HashSet<u64, FixedState>, HashSet<u64, FixedState>) = Default::default();
-        let mut found = Vec::new();
+    fn census(&self, ids: &[&str], prefix: &str, reported: &Hashes) -> Vec<Unindexed> {
+        let max_counted = ids.len().max(MAX_COUNTED);
+        let mut census =
+            Census { prefix, max_counted, reported, found: HashMap::default(), counted: Hashes::default() };
+        self.count_filters(ids, &mut census);
+        self.count_transformations(ids, &mut census);
+        self.count_joins(ids, &mut census);
+        let mut found: Vec<Unindexed> = census.found.into_values().collect();
+        found.sort_unstable_by_key(|unindexed| unindexed.place);
+        found
+    }
+
+    fn count_filters(&self, ids: &[&str], census: &mut Census<'_>) {
+        let (forms, prefix) = (CrowdedForms { filters: &self.filters, known: RefCell::default() }, census.prefix);
+        let mut keys: HashMap<(*const Segment, u32, u64), Option<CrowdKey>, FixedState> = HashMap::default();
         for Suspect { place, segment, subscription } in self.suspects(ids, |segment| (&forms, segment)) {
             let view = segment.view();
             let row = view.row_of(subscription);
             let signature = view.signature_of(row);
-            let form = segment.form_of(&signature);
-            if reported.contains(&form) || !forms.contains(form) {
-                continue;
-            }
-            let key = keys.entry((segment, signature.number)).or_insert_with(|| segment.crowd_key(&signature));
-            let crowd = key.as_ref().map(|key| segment.crowd_of(key, &signature, row));
-            if let Some(crowd) = crowd.filter(|crowd| counted.insert(*crowd)) {
-                let parts = self.filters.segments.iter();
-                let count: usize = parts.map(|part| count(part, &part.segment.crowds(form), crowd, prefix)).sum();
-                if count >= MANY_UNINDEXED {
-                    reported.insert(form);
-                    found.push((place, count));
+            for form in segment.forms_of(&signature) {
+                if !census.is_reported(form)
+                    && let Some(crowds) = forms.crowds(form)
+                    && let Some(key) = keys
+                        .entry((segment, signature.number, form))
+                        .or_insert_with(|| segment.crowd_key(&signature, form))
+                {
+                    for crowd in segment.crowds_of(key, &signature, row) {
+                        if !census.is_reported(form) && census.is_new(crowd) {
+                            let parts = self.filters.segments.iter().zip(crowds.iter());
+                            census.count(place, form, parts.flat_map(|(part, own)| variants(part, own, crowd, prefix)));
+                        }
+                    }
+                }
+                if census.is_reported(form) {
+                    break;
                 }
             }
         }
-        found
+    }
+
+    fn count_transformations(&self, ids: &[&str], census: &mut Census<'_>) {
+        let (plans, prefix) = (&self.transformations, census.prefix);
+        if plans.segments.iter().map(|part| part.segment.crowds().largest()).sum::<usize>() < MANY {
+            return;
+        }
+        for (place, id) in ids.iter().enumerate() {
+            let Some((number, own)) = plans.find(id) else { continue };
+            let segment = &plans.segments[number].segment;
+            let own_form = form_of_text(&segment.subscriber(own).query);
+            for (crowd, _) in segment.crowds_of(own) {
+                let form = if crowd == RARE_FORMS { RARE_FORMS } else { own_form };
+                if !census.is_reported(own_form) && !census.is_reported(form) && census.is_new(crowd) {
+                    let parts = plans.segments.iter();
+                    census.count(
+                        place,
+                        form,
+                        parts.flat_map(|part| variants(part, part.segment.crowds(), crowd, prefix)),
+                    );
+                }
+            }
+        }
+    }
+
+    fn count_joins(&self, ids: &[&str], census: &mut Census<'_>) {
+        if self.joins.len() < MANY {
+            return;
+        }
+        for (place, id) in ids.iter().enumerate() {
+            let (Some(crowd), Some(join)) = (self.joins.crowd_of(id), self.joins.find(id)) else { continue };
+            let form = form_of_text(&join.query);
+            if !census.is_reported(form) && census.is_new(crowd) {
+                census.count(place, form, self.joins.variants(crowd, census.prefix));
+            }
+        }
     }
 }

@@ -95,10 +95,10 @@ impl Screen for Misleading<'_> {
 }
 
 impl View {
-    /// Of the subscriptions with these ids those that most likely mislead their authors, and the first of each form that
-    /// many subscriptions have and the index cannot look up; each by its place among the ids, with what to do.
+    /// Of the subscriptions with these ids those that most likely mislead their authors, each by its place among the
+    /// ids, with what to do.
     pub fn warnings(&self, ids: &[&str]) -> Vec<(usize, String)> {
-        let (mut found, mut constants) = (self.unindexed(ids, ""), Vec::new());
+        let (mut found, mut constants) = (Vec::new(), Vec::new());
         for Suspect { place, segment, subscription } in self.suspects(ids, Misleading::new) {
             let view = segment.view();
             let row = view.row_of(subscription);

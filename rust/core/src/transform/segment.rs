@@ -11,8 +11,8 @@ use super::results::Pool;
 use super::walk::PathAutomaton;
 use super::warning::warning;
 use crate::document::Document;
-use crate::index::{MANY_UNINDEXED, unindexed_warning};
-use crate::population::{self, CapacityError, SnapshotSegment};
+use crate::index::RARE_FORMS;
+use crate::population::{self, CapacityError, Crowds, Member, SnapshotSegment};
 use crate::schema::Schema;
 use crate::xpath::parser::QueryLimits;
 use crate::xpath::symbols::Symbols;
@@ -208,7 +208,7 @@ pub struct Segment {
     /// Filters of the plans, until all are known.
     new_filters: CandidatesBuilder,
     filters: Candidates,
-    /// Plans that are tried on every document.
+    /// Plans that are tried on every document; ascending once all are known.
     always: Vec<PlanId>,
     /// By stream.
     selections: Vec<Option<Box<Selection>>>,
@@ -218,6 +218,7 @@ pub struct Segment {
     automaton: PathAutomaton,
     /// The same for documents that do not agree with the DTD.
     for_others: OnceLock<Arc<Segment>>,
+    crowds: OnceLock<Crowds>,
 }
 
 impl Segment {
@@ -244,6 +245,7 @@ impl Segment {
             constants: HashMap::default(),
             automaton: PathAutomaton::default(),
             for_others: OnceLock::new(),
+            crowds: OnceLock::new(),
         };
         registrations.into_iter().for_each(|registration| made.add(registration));
         made.finish();
@@ -289,7 +291,7 @@ impl Segment {
         &self.subscribers[id as usize]
     }
 
-    /// The [`warning`] about a subscription's query, or about the many unindexed ones of which it is the first.
+    /// The [`warning`] about a subscription's query.
     pub fn warning_of(&self, id: SubscriberId) -> Option<&str> {
         self.warnings.get(&id).map(|warning| &**warning)
     }
@@ -300,6 +302,22 @@ impl Segment {
         let subscriber = self.subscriber(id);
         let Form { shared, own } = self.plan(subscriber.plan).form;
         (!subscriber.notify_empty).then_some((shared, own))
+    }
+
+    /// The crowds of a subscription, each with its variant: that of its [form](Self::linear_form), and then that of all
+    /// plans that are tried on every document.
+    pub fn crowds_of(&self, id: SubscriberId) -> impl Iterator<Item = (u64, u64)> {
+        let form = self.linear_form(id);
+        let always = form.filter(|_| self.always.binary_search(&self.subscriber(id).plan).is_ok());
+        form.into_iter().chain(always.map(|(_, variant)| (RARE_FORMS, variant)))
+    }
+
+    /// Its crowds. They are found when first needed, and kept.
+    pub fn crowds(&self) -> &Crowds {
+        let members = |subscription| {
+            self.crowds_of(subscription).map(move |(crowd, variant)| Member { crowd, variant, subscription })
+        };
+        self.crowds.get_or_init(|| (0..self.subscribers.len() as SubscriberId).flat_map(members).collect())
     }
 
     /// The path automaton.
@@ -466,20 +484,13 @@ impl Segment {
             };
             debug_assert_eq!(known, None, "a constant leads to one condition");
         }
+        self.always.sort_unstable();
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.new_filters).finish();
         for plan in self.filters.unindexed() {
             if let Some(first) = self.plans[plan as usize].subscribers.first() {
                 self.plans[plan as usize].form = Form::unindexed(&self.subscribers[*first as usize].module().body);
             }
-        }
-        let numbers = 0..self.subscribers.len() as SubscriberId;
-        let mut forms: Vec<_> = numbers.filter_map(|id| Some((self.linear_form(id)?, id))).collect();
-        forms.sort_unstable();
-        forms.dedup_by_key(|(form, _)| *form);
-        for crowd in forms.chunk_by(|a, b| a.0.0 == b.0.0).filter(|crowd| crowd.len() >= MANY_UNINDEXED) {
-            let first = crowd.iter().map(|(_, id)| *id).fold(SubscriberId::MAX, SubscriberId::min);
-            self.warnings.entry(first).or_insert_with(|| unindexed_warning(crowd.len()).into());
         }
     }
 }
