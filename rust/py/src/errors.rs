@@ -1,5 +1,6 @@
 //! The one place where errors of the core become Python exceptions, by `sardonyx.errors.from_core`.
 
+use crate::gil;
 use arrow_schema::ArrowError;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -176,7 +177,7 @@ impl From<std::io::Error> for Failed {
 
 /// Runs work without the GIL. No panic crosses the border: one is reported as an error of kind `internal`.
 pub(crate) fn work<T: Send>(py: Python<'_>, work: impl FnOnce() -> Result<T, Failed> + Send) -> PyResult<T> {
-    reported(py, py.detach(|| catch_unwind(AssertUnwindSafe(work))))
+    reported(py, gil::released(py, || catch_unwind(AssertUnwindSafe(work))))
 }
 
 /// As [`work`], but with the GIL, for work of a few microseconds.

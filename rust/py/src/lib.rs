@@ -13,6 +13,7 @@ mod document;
 mod errors;
 mod explain;
 mod fields;
+mod gil;
 mod index;
 mod join_buckets;
 mod joins;
