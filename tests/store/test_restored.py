@@ -6,10 +6,13 @@ import os
 import shutil
 import time
 
+import pytest
+
 from sardonyx.store import SavedIndex, Store
 
 
-def test_a_store_that_reaches_the_saved_version_by_other_changes(tmp_path):
+@pytest.mark.parametrize("changes", [1, 2], ids=["reached", "replaced since"])
+def test_a_store_that_reaches_the_saved_version_by_other_changes(tmp_path, changes):
     file, backup, folder = tmp_path / "store.db", tmp_path / "backup.db", tmp_path / "index"
     Store(file).close()
     shutil.copy(file, backup)
@@ -20,5 +23,6 @@ def test_a_store_that_reaches_the_saved_version_by_other_changes(tmp_path):
     os.utime(saved, (time.time() - 60,) * 2)
     shutil.copy(backup, file)
     with Store(file) as store:
-        store.register_many([("new", "/a")])
+        for _ in range(changes):
+            store.register_many([("new", "/a")])
         assert SavedIndex(store, folder).broker.match("<a/>") == ["new"]

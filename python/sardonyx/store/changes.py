@@ -113,6 +113,12 @@ def last_changed_at(connection: sa.Connection, version: int) -> datetime | None:
     return max(filter(None, moments), default=None)
 
 
+def has_trace(connection: sa.Connection, version: int) -> bool:
+    """Whether a row remains of the change that led to a version."""
+    traces = (sa.exists().where(each.c.version == version) for each in (tables.subscription, tables.unregistered))
+    return bool(connection.scalar(sa.select(sa.or_(*traces))))
+
+
 def as_tables(connection: sa.Connection, query: sa.Executable, schema: pa.Schema = CHANGED) -> Generator[pa.Table]:
     """The result of a query, `ROWS` at a time."""
     with connection.execute(query, execution_options={"yield_per": ROWS}) as rows:

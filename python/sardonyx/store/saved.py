@@ -16,7 +16,15 @@ from sardonyx.broker import Broker
 from sardonyx.errors import IndexFormatError
 from sardonyx.model import DeadLetter
 from sardonyx.settings import BrokerSettings
-from sardonyx.store.changes import last_changed_at, load, read_areas, read_changes, read_in_force, read_with_lookups
+from sardonyx.store.changes import (
+    has_trace,
+    last_changed_at,
+    load,
+    read_areas,
+    read_changes,
+    read_in_force,
+    read_with_lookups,
+)
 from sardonyx.store.store import Store
 from sardonyx.subscriptions.lookups import rows_with_lookups
 from sardonyx.subscriptions.tabular import FIELDS
@@ -34,9 +42,10 @@ class SavedIndex:
 
     `folder` holds one index file for each store. Opening loads it, if it is there, and applies the later changes.
     If the store was restored from a backup, the file is discarded: its version is ahead of the store's, or the store
-    reached that version after the file was written. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for
-    one that has none any more) before the broker matches them. Subscriptions with look-ups are in `refused`,
-    unless it `skips_lookups` for a caller that matches them. Thread-safe.
+    may have reached that version after the file was written. That goes by the file's modification time, so do not copy
+    the file of a store that you restore. `on_areas` gets the areas of subscriptions (GeoJSON by id; None for one that
+    has none any more) before the broker matches them. Subscriptions with look-ups are in `refused`, unless it
+    `skips_lookups` for a caller that matches them. Thread-safe.
 
     >>> import tempfile
     >>> with tempfile.TemporaryDirectory() as folder, Store() as store:
@@ -82,8 +91,8 @@ class SavedIndex:
         files = self._files()
         current = self._store.version
         for version, path in files:
-            if version > current or self._is_older_than(path, version):
-                # The store was restored from a backup, and its changes since then are others.
+            if version > current or self._may_be_older_than(path, version, current):
+                # If the store was restored from a backup, its changes since then are others.
                 path.unlink(missing_ok=True)
                 continue
             try:
@@ -92,9 +101,11 @@ class SavedIndex:
                 warnings.warn(f"the index is rebuilt from the store: {error}", stacklevel=3)
         return Broker(settings), 0
 
-    def _is_older_than(self, path: Path, version: int) -> bool:
-        """Whether a file was written before the store made the change that the file claims to include."""
+    def _may_be_older_than(self, path: Path, version: int, current: int) -> bool:
+        """Whether a file may have been written before the store made the change that the file claims to include."""
         with self._store.reading() as connection:
+            if version < current and not has_trace(connection, version):
+                return True  # later changes have replaced the rows that could tell its time
             moment = last_changed_at(connection, version)
         try:
             return moment is not None and moment.timestamp() > path.stat().st_mtime + _CLOCK_SECONDS
