@@ -17,7 +17,7 @@ from sardonyx.spark.worker import IndexReference
 WORKER = """
 import gc, pickle, resource, sys
 import pyspark
-from sardonyx.spark.task_overhead import reduce_task_overhead
+from sardonyx.spark.task_overhead import reduce_task_overhead, reusing_batch_memory
 pyspark.TaskContext._getOrCreate()
 pyspark.SparkFiles.get = str
 """
@@ -47,12 +47,33 @@ print(len(gc.get_objects()) < 100)
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's allocator is tuned")
-def test_the_memory_of_a_batch_serves_the_next_one():
+def test_the_memory_of_a_batch_serves_the_next_one_and_later_functions_return_theirs():
     code = """
-reduce_task_overhead()
-for _ in range(3):
-    before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
-    b"x" * (len(sys.argv) * 2**26)
-print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+with reusing_batch_memory():
+    for _ in range(3):
+        before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+        b"x" * (len(sys.argv) * 2**26)
+    print(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+resident = lambda: int(open("/proc/self/statm").read().split()[1]) * resource.getpagesize() // 2**20
+before = resident()
+array, kept = b"x" * (len(sys.argv) * 2**27), b"x" * (len(sys.argv) * 2**20)
+del array
+print(resident() - before)
 """
-    assert int(in_worker(code)) < 20
+    faults, kept_mib = map(int, in_worker(code).split())
+    assert faults < 20
+    assert kept_mib < 20
+
+
+def test_garbage_of_an_earlier_task_does_not_stay_frozen():
+    code = """
+import types, weakref
+model = type("Model", (), {})()
+model.itself, seen = model, weakref.ref(model)
+reduce_task_overhead()
+del model
+sys.modules["later"] = types.ModuleType("later")
+reduce_task_overhead()
+print(seen())
+"""
+    assert in_worker(code) == "None"

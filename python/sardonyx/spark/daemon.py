@@ -23,7 +23,7 @@ def _prefer_installed_pyspark() -> None:
 
 def _preload() -> None:
     for name in _PRELOADED:
-        with suppress(ImportError):  # a task that needs the module reports it
+        with suppress(Exception):  # a task that needs the module reports it; a mismatched NumPy raises `ValueError`
             importlib.import_module(name)
     if (random := sys.modules.get("numpy.random")) is not None:
         os.register_at_fork(after_in_child=random.seed)  # otherwise all workers would draw the same numbers

@@ -8,19 +8,23 @@ import os
 import platform
 import re
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import cache
 from zipimport import zipimporter
 
 from pyspark import TaskContext
 
-__all__ = ["reduce_task_overhead"]
+__all__ = ["reduce_task_overhead", "reusing_batch_memory"]
 
 _SPARK_ARCHIVE = re.compile(r"pyspark\.zip|py4j-.*\.zip|spark-core_.*\.jar")
 
-_M_TRIM_THRESHOLD, _M_MMAP_MAX = -1, -4
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_MMAP_MAX = -1, -3, -4
 """Parameters of glibc's `mallopt`."""
-_KEPT_BYTES = 256 * 1024 * 1024
-"""Freed memory that a worker may keep: a few of the batches that Spark sends by default."""
+_FOR_BATCHES = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 256 * 2**20}
+"""All blocks come from the heap, which keeps a few of the batches that Spark sends by default."""
+_AFTERWARDS = {_M_MMAP_MAX: 65_536, _M_MMAP_THRESHOLD: 32 * 2**20, _M_TRIM_THRESHOLD: 64 * 2**20}
+"""glibc's default, and the thresholds up to which it adapts by itself. It no longer adapts after any `mallopt`."""
 
 
 def reduce_task_overhead() -> None:
@@ -33,7 +37,6 @@ def reduce_task_overhead() -> None:
         if isinstance(importer, zipimporter) and _SPARK_ARCHIVE.fullmatch(os.path.basename(importer.archive)):
             vars(importer)["invalidate_caches"] = lambda: None
     _freeze_imports(len(sys.modules))
-    _reuse_batch_memory()
 
 
 @cache
@@ -42,18 +45,35 @@ def _freeze_imports(_modules: int) -> None:
 
     The number of modules makes it run again after a task has imported more.
     """
+    gc.unfreeze()  # what an earlier task held at this point is garbage now
     gc.collect()
     gc.freeze()
 
 
-@cache
-def _reuse_batch_memory() -> None:
-    """Let glibc keep the memory of one Arrow batch for the next one, unless the user has configured its allocator.
+@contextmanager
+def reusing_batch_memory() -> Iterator[None]:
+    """Within the block of a task, let glibc keep the memory of one Arrow batch for the next one.
 
-    By default it returns such large blocks to the kernel, and the page faults cost more than receiving the batch.
+    By default it returns such large blocks to the kernel, and the page faults cost more than receiving the batch. The
+    worker also runs the user's functions, whose large arrays must go back to the kernel again.
     """
+    libc = None if TaskContext.get() is None else _untuned_glibc()
+    _tune(libc, _FOR_BATCHES)
+    try:
+        yield
+    finally:
+        _tune(libc, _AFTERWARDS)
+
+
+def _tune(libc: ctypes.CDLL | None, parameters: dict[int, int]) -> None:
+    if libc is not None:
+        for parameter, value in parameters.items():
+            libc.mallopt(parameter, value)
+
+
+@cache
+def _untuned_glibc() -> ctypes.CDLL | None:
+    """None for another C library, and if the user has configured the allocator."""
     tuned = ("GLIBC_TUNABLES", "MALLOC_TRIM_THRESHOLD_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_MMAP_MAX_")
-    if platform.libc_ver()[0] == "glibc" and not any(name in os.environ for name in tuned):
-        libc = ctypes.CDLL(None)
-        libc.mallopt(_M_MMAP_MAX, 0)
-        libc.mallopt(_M_TRIM_THRESHOLD, _KEPT_BYTES)
+    is_untuned = platform.libc_ver()[0] == "glibc" and not any(name in os.environ for name in tuned)
+    return ctypes.CDLL(None) if is_untuned else None

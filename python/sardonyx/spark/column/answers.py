@@ -10,6 +10,7 @@ import pyarrow as pa
 from sardonyx.errors import SettingsError
 from sardonyx.model import parse_time, to_microseconds
 from sardonyx.spark.column.compressed import unpacked
+from sardonyx.spark.task_overhead import reusing_batch_memory
 from sardonyx.spark.worker import OUTPUT_BYTES, IndexReference
 
 __all__ = ["answers", "with_errors"]
@@ -43,7 +44,7 @@ def answers(
     `wanted_bytes` before. It at most doubles: a few documents without results do not admit many with large ones.
     """
     asked = FIRST_DOCUMENTS
-    for arrays in columns:
+    for arrays in _received(columns):
         batch = pa.RecordBatch.from_arrays(list(arrays), names=list(names))
         if (kind := batch.column("payload").type) not in (pa.binary(), pa.large_binary(), *_TEXT):
             name = getattr(kind, "type_name", kind)
@@ -60,6 +61,11 @@ def answers(
                 given = sum(table.get_total_buffer_size() for table in tables)
                 fitting = part.num_rows * wanted_bytes // max(given, 1)
                 asked = max(1, min(fitting, max(asked, 2 * part.num_rows)))
+
+
+def _received(columns: Iterable[tuple[pa.Array, ...]]) -> Iterator[tuple[pa.Array, ...]]:
+    with reusing_batch_memory():
+        yield from columns
 
 
 def with_errors(errors: pa.RecordBatch, more: pa.RecordBatch) -> pa.RecordBatch:
