@@ -271,6 +271,9 @@ def run(overwrite, **more):
 run(False)
 run(False)
 run(True, fields={"n": ["/order/n", "int"]})
+spark.sql(f"ALTER TABLE delta.`{table}` ALTER COLUMN n COMMENT 'mine'")
+run(True, fields={"n": ["/order/n", "int"]})
+assert spark.read.load(table, "delta").schema["n"].metadata["comment"] == "mine"
 spark.sql(f"INSERT INTO delta.`{table}` (n) VALUES (99)")
 run(True)
 print(*sorted(row.n for row in spark.read.load(table, "delta").collect()))
@@ -289,4 +292,5 @@ def test_a_rerun_replaces_a_delta_table_unless_it_has_rows_of_others(tmp_path):
     assert done.stdout.endswith("\n0 1 99\n"), done.stderr[-3000:]
     exists, refused, _ = done.stdout.splitlines()[-3:]
     assert "already exists: set sink.overwrite" in exists
-    assert "no single run of a pipeline has written (WRITE in version 2)" in refused
+    assert "no single run of a pipeline has written (WRITE in version 4)" in refused
+    assert done.stderr.count("whose schema is replaced") == 1

@@ -40,6 +40,22 @@ def test_a_rerun_replaces_the_results_also_after_a_crash(spark, tmp_path, monkey
     assert others == {"_notes", "_SARDONYX_FILES", "_SUCCESS"}
 
 
+def test_files_of_another_name_are_kept_and_the_source_is_never_replaced(spark, tmp_path):
+    out = tmp_path / "out [1]"
+    out.mkdir()
+    orders(tmp_path / "in", range(1))
+    drop(tmp_path, "s.txt", "/order\n")
+    run_pipeline(settings(tmp_path, {"options": {"mapreduce.output.basename": "orders"}}), spark=spark)
+    assert pairs(read_results(spark, out, "parquet")) == {("000.xml", "1")}
+    (tmp_path / "link").symlink_to(out)
+    for path in (out, tmp_path / "link" / "*.parquet"):
+        chained = settings(tmp_path, {"overwrite": True}, source={"format": "parquet", "path": str(path)})
+        with pytest.raises(SettingsError, match="would replace the source"):
+            open_sink(spark, chained, None)
+    with pytest.raises(SettingsError, match="which no single run has recorded as its own in this format"):
+        open_sink(spark, settings(tmp_path, {"overwrite": True, "format": "delta"}), None)
+
+
 @pytest.mark.parametrize("name", ["part-00000-theirs.parquet", "report.txt", "batch_id=0", "_delta_log", "_SARDONYX"])
 def test_data_of_others_is_refused(spark, tmp_path, name):
     out = tmp_path / "out [1]"

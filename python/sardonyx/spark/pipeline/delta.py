@@ -19,7 +19,10 @@ __all__ = ["SINGLE_RUN", "DeltaTable"]
 SINGLE_RUN = "sardonyx: a single run"
 """The `userMetadata` of a commit that has written all rows of a table."""
 
-_UPKEEP = ("OPTIMIZE", "VACUUM START", "VACUUM END", "SET TBLPROPERTIES", "UNSET TBLPROPERTIES", "UPGRADE PROTOCOL")
+_UPKEEP = (
+    *("OPTIMIZE", "VACUUM START", "VACUUM END", "SET TBLPROPERTIES", "UNSET TBLPROPERTIES", "UPGRADE PROTOCOL"),
+    *("CHANGE COLUMN", "ADD CONSTRAINT", "DROP CONSTRAINT", "CLUSTER BY"),
+)
 """Operations in a table's history that change no row."""
 _LOG = logging.getLogger("sardonyx")
 
@@ -37,8 +40,11 @@ class DeltaTable:
 
     def has_rows(self) -> bool:
         """Whether the table exists and is not empty."""
-        reader = self._spark.read.options(**self._access)
-        return self.exists() and not reader.load(str(self._directory), "delta").isEmpty()
+        return self.exists() and not self._rows().isEmpty()
+
+    def has_columns(self, rows: DataFrame) -> bool:
+        """Whether the table, which must exist, has the names and types of some rows."""
+        return self._rows().dtypes == rows.dtypes
 
     def check_replaceable(self) -> None:
         """Raise `SettingsError` unless the last change of rows was a single run, which wrote all of them."""
@@ -71,6 +77,9 @@ class DeltaTable:
             )
         _LOG.warning("%s; appending under a new txnAppId, as allow_state_loss asks", found)
         checkpoint.renew_id()
+
+    def _rows(self) -> DataFrame:
+        return self._spark.read.options(**self._access).load(str(self._directory), "delta")
 
     def _java(self) -> Any:
         tables = getattr(self._spark._jvm, "io.delta.tables.DeltaTable")

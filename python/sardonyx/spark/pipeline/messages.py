@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as sf
 
-from sardonyx.spark.pipeline.rows import MICROSECONDS
+from sardonyx.spark.pipeline.rows import EXACT_TIMES
 
 __all__ = ["as_messages", "kafka_record_bytes"]
 
@@ -33,7 +33,7 @@ def as_messages(results: DataFrame, options: Mapping[str, str]) -> DataFrame:
     room, message = kafka_record_bytes(options)
     error = sf.struct(sf.lit("limit").alias("kind"), sf.lit(message).alias("message")).alias("error")
     ids = [sf.substring(name, 1, _KAFKA_ID_CHARACTERS).alias(name) for name in ("document_id", "subscription_id")]
-    as_json = {"ignoreNullFields": "true", **MICROSECONDS}
+    as_json = {"ignoreNullFields": "true", **EXACT_TIMES}
     value, letter = (sf.to_json(row, as_json) for row in (sf.struct("*"), sf.struct(*ids, error)))
     key = sf.coalesce("notification_id", "document_id")
     records = results.select("document_id", "subscription_id", key.alias("key"), value.alias("value"))

@@ -12,13 +12,15 @@ from pyspark.sql import DataFrame
 
 from sardonyx.spark.schemas import JOINED, REASON
 
-__all__ = ["MICROSECONDS", "result_rows"]
+__all__ = ["EXACT_TIMES", "result_rows"]
 
-MICROSECONDS = {
+EXACT_TIMES = {
+    "timeZone": "UTC",
     "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX",
     "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
 }
-"""Options for writing rows as text. By default, Spark cuts the timestamps of fields to milliseconds."""
+"""Options for writing rows as text. By default, Spark cuts timestamps to milliseconds, and drops the seconds from the
+offset that the session's zone had in early years."""
 
 _TYPES = {field.name: re.sub(r"(\w+):", r"`\1`:", field.dataType.simpleString()) for field in JOINED.fields[1:]}
 """The members of structs are quoted, because a session may reserve words such as `column`."""

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 
 from pyspark.errors import AnalysisException
@@ -15,11 +16,13 @@ from pyspark.sql.types import StructType
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
+from sardonyx.spark.inputs.listing import FILE_SOURCES, without_authority
 from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
+from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
-from sardonyx.spark.pipeline.rows import MICROSECONDS
-from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings
+from sardonyx.spark.pipeline.rows import EXACT_TIMES
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings, SourceSettings
 from sardonyx.spark.schemas import field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
@@ -51,17 +54,17 @@ def open_sink(spark: SparkSession, settings: PipelineSettings, checkpoint: Check
     fields = StructType() if (typed := settings.typed_fields()) is None else field_types(typed)
     if sink.location is not None and sink.format in ("delta", *FILE_FORMATS):
         directory = HadoopPath(spark, sink.location, sink.options)
+        if sink.overwrite:
+            _check_not_source(spark, settings.source, directory)
         if sink.format == "delta":
             table = DeltaTable(spark, sink, directory)
+            if checkpoint is None:
+                return _DeltaRun(sink, directory, table)
         elif sink.by_outcome or (checkpoint is not None and sink.path is not None):
             return _BatchDirectories(sink, checkpoint, directory, fields)
         elif checkpoint is None:
             return _RunFiles(sink, directory, fields)
     if checkpoint is None:
-        if table is not None and table.exists():
-            if not sink.overwrite:
-                raise _exists(directory)
-            table.check_replaceable()
         return Sink(sink, None)
     if checkpoint.last_batch < 0 and sink.format not in ("console", "noop"):
         has_rows = None  # a writer may not be allowed to read a sink such as Kafka
@@ -84,7 +87,31 @@ def _check_new_stream(settings: PipelineSettings, checkpoint: Checkpoint, has_ro
         _LOG.warning("%s: results that the %s sink has of the same documents are duplicated", start, kind)
 
 
-def _exists(directory: HadoopPath | None) -> AnalysisException:
+def _check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopPath) -> None:
+    """The results of an earlier run can be the documents of this run, which must not replace them."""
+    if source.format.lower() not in (*FILE_SOURCES, "delta"):
+        return
+    files = source_files(spark, source)
+    if root := files.root or files.option("path"):
+        read, written = (_resolved(each) for each in (HadoopPath(spark, root, source.options), sink))
+        if f"{read}/".startswith(f"{written}/"):
+            raise SettingsError(f"sink.overwrite would replace the source, which is in {sink}: use another sink")
+
+
+def _resolved(path: HadoopPath) -> str:
+    return os.path.realpath(without_authority(str(path))) if path.is_local else str(path).rstrip("/")
+
+
+def _refuse_foreign(directory: HadoopPath, names: Iterable[str]) -> None:
+    """Raise `SettingsError` if some entries, which no run has recorded, are data."""
+    if foreign := list(filter(_FOREIGN.fullmatch, names)):
+        raise SettingsError(
+            f"the sink {directory} holds {min(foreign)}, which no single run has recorded as its own in this format, "
+            "and sink.overwrite does not delete such files: move them away, or use another sink"
+        )
+
+
+def _exists(directory: HadoopPath) -> AnalysisException:
     """Spark's own error for this case advises a mode, which is no setting of a pipeline."""
     return AnalysisException(
         f"[PATH_ALREADY_EXISTS] the sink {directory} already exists: set sink.overwrite (--overwrite) to replace the "
@@ -93,12 +120,12 @@ def _exists(directory: HadoopPath | None) -> AnalysisException:
 
 
 def _writer_options(sink: SinkSettings) -> dict[str, str]:
-    defaults = {"parquet": _PARQUET_OPTIONS, "json": MICROSECONDS, "xml": MICROSECONDS}
+    defaults = {"parquet": _PARQUET_OPTIONS, "json": EXACT_TIMES, "xml": EXACT_TIMES}
     return defaults.get(sink.format, {}) | sink.options
 
 
 class Sink:
-    """Any format of Spark: a stream appends to it, and a single run creates it, or replaces a Delta table."""
+    """Any format of Spark: a stream appends to it, and a single run creates it."""
 
     def __init__(self, settings: SinkSettings, checkpoint: Checkpoint | None) -> None:
         self._settings = settings
@@ -142,14 +169,34 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
-        elif sink.format == "delta":
-            writer = writer.options(userMetadata=SINGLE_RUN)
-            if sink.overwrite:
-                writer = writer.mode("overwrite").options(overwriteSchema="true", partitionOverwriteMode="static")
         writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
         """Store what is known of a batch once its rows are written."""
+
+
+class _DeltaRun(Sink):
+    """The Delta table of a single run, whose commit is marked, so that a rerun replaces no rows of others."""
+
+    def __init__(self, settings: SinkSettings, directory: HadoopPath, table: DeltaTable) -> None:
+        super().__init__(settings, None)
+        self._directory, self._table = directory, table
+        if table.exists():
+            if not settings.overwrite:
+                raise _exists(directory)
+            table.check_replaceable()
+        elif settings.overwrite and "_delta_log" not in (names := directory.names()):
+            _refuse_foreign(directory, names)  # Delta would write beside them, and its VACUUM would delete them
+
+    def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
+        """Create the table, or replace its rows."""
+        sink, writer = self._settings, results.write.options(userMetadata=SINGLE_RUN)
+        if sink.overwrite:
+            writer = writer.mode("overwrite").options(partitionOverwriteMode="static")
+            if self._table.exists() and not self._table.has_columns(results):
+                _LOG.warning("the results have other columns than %s, whose schema is replaced", self._directory)
+                writer = writer.options(overwriteSchema="true")  # it also drops partitioning and comments
+        writer.format("delta").options(**sink.options).save(sink.path)
 
 
 class _RunFiles(Sink):
@@ -168,11 +215,7 @@ class _RunFiles(Sink):
         """The files of earlier runs; raises `SettingsError` if the directory has other data."""
         recorded = set((self._directory.read(_RUN_FILES) or b"").decode(errors="replace").splitlines())
         names = self._directory.names()
-        if foreign := [name for name in names if name not in recorded and _FOREIGN.fullmatch(name)]:
-            raise SettingsError(
-                f"the sink {self._directory} holds {min(foreign)}, which no single run has recorded as its own, and "
-                "sink.overwrite does not delete such files: move them away, or use another sink"
-            )
+        _refuse_foreign(self._directory, (name for name in names if name not in recorded))
         return [name for name in names if name in recorded]
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
@@ -188,7 +231,7 @@ class _RunFiles(Sink):
         """Record the files, and put them in the place of earlier ones. After a crash, a rerun can replace both."""
         directory = self._directory
         names = directory.names(_STAGING if self._is_staged else None)
-        written = [name for name in names if name.startswith("part-")]
+        written = [name for name in names if not name.startswith(("_", "."))]  # a session may rename `part-`
         directory.write(_RUN_FILES, "".join(f"{name}\n" for name in (*self._previous, *written)))
         store_fields(directory, self._fields)
         if not self._is_staged:
