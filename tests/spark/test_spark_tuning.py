@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
+
 import pytest
 
 pytest.importorskip("pyspark")
@@ -11,6 +15,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, run_pipeline
 from sardonyx.spark.pipeline import runner
 from sardonyx.spark.pipeline.tuning import tuning
+from sardonyx.spark.portability import SPARK
 
 ARROW_BYTES = "spark.sql.execution.arrow.maxBytesPerBatch"
 OPEN_COST = "spark.sql.files.openCostInBytes"
@@ -64,3 +69,15 @@ def test_spark_connect_is_refused_with_a_remedy():
     session = type("SparkSession", (), {"__module__": "pyspark.sql.connect.session"})()
     with pytest.raises(SettingsError, match=r"needs the JVM of a classic Spark session.*spark-submit"):
         run_pipeline(PipelineSettings(source="in", subscriptions="s.txt"), spark=session)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+@pytest.mark.skipif(SPARK < (4, 0), reason="Spark 3.5 has no API mode")
+def test_the_api_mode_connect_is_refused_with_a_remedy(tmp_path):
+    drop(tmp_path, "s.txt", "/order\n")
+    drop(tmp_path, "p.yaml", "spark: {spark.connect.grpc.binding.address: 127.0.0.1}\n")
+    command = [sys.executable, "-m", "sardonyx", "run", "--config", "p.yaml", "--source", ".", "-s", "s.txt"]
+    environment = os.environ | {"SPARK_API_MODE": "connect", "SPARK_TESTING": "1"}  # the latter for a free port
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert "with SPARK_API_MODE=classic" in done.stderr

@@ -73,7 +73,9 @@ def uses_connect() -> bool:
 def require_classic(what: str, spark: SparkSession | None = None) -> None:
     """Raise `SettingsError` if the session, by default that of this process, is one of Spark Connect."""
     if uses_connect() if spark is None else is_connect(spark):
-        remedy = "without SPARK_REMOTE" if HAS_JVM else "with the package pyspark instead of pyspark-client"
+        remedy = "without SPARK_REMOTE and with SPARK_API_MODE=classic"
+        if not HAS_JVM:
+            remedy = "with the package pyspark instead of pyspark-client"
         raise SettingsError(
             f"{what} needs the JVM of a classic Spark session, which Spark Connect does not offer. Run it with "
             f"spark-submit, or {remedy}. On Spark Connect, use `matcher`, `join` and `match_each_batch`"

@@ -19,7 +19,7 @@ from pyspark.errors import PySparkRuntimeError
 from pyspark.sql import SparkSession
 
 from sardonyx.errors import SettingsError
-from sardonyx.spark.portability import uses_connect
+from sardonyx.spark.portability import is_connect, uses_connect
 
 __all__ = ["SETTINGS", "local_session"]
 
@@ -98,10 +98,11 @@ def local_session(
             session = _start(settings | dict((SparkConf() if context is None else context.getConf()).getAll()))
         else:
             session = _launch(cores, {"spark.app.name": app_name, "spark.driver.memory": driver_memory}, settings)
-            session.sparkContext.setLogLevel(log_level)
-            _OWN.add(session)
-            if str(session.sparkContext.master).partition("[")[0] != "local":
-                atexit.register(session.sparkContext.stop)  # otherwise the cluster takes the exit for a failure
+            if not is_connect(session):  # as `spark.api.mode` and the package pyspark-connect make it
+                session.sparkContext.setLogLevel(log_level)
+                _OWN.add(session)
+                if str(session.sparkContext.master).partition("[")[0] != "local":
+                    atexit.register(session.sparkContext.stop)  # otherwise the cluster takes the exit for a failure
     else:
         if session in _OWN:
             SparkSession.builder.config(map=dict(settings)).getOrCreate()
