@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import time
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -30,7 +31,7 @@ from sardonyx.errors import (
     UnknownSubscriptionError,
 )
 from sardonyx.explanation import Explanation
-from sardonyx.fields import Fields, GivenFields, given_fields
+from sardonyx.fields import Fields, FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
 from sardonyx.joins.restarts import dropped_state_warnings
@@ -397,7 +398,8 @@ class Broker(OldBroker):
         document, if the documents do not name it themselves. `arrival` is their `Document.arrival`, if they have none:
         one for all or one for each; by default the clock is read once. Each document gets `cost_limit` and
         `output_bytes` divided by `shares`. `fields` is a `Fields`, or its mapping: these typed columns are read in the
-        same parse, into the report's `fields`. Raises `SettingsError` for a wrong field.
+        same parse, into the report's `fields`. Raises `SettingsError` for a wrong field, and warns of a field that is
+        in none of the documents.
 
         >>> broker = Broker()
         >>> broker.register("1", "/a")
@@ -407,7 +409,14 @@ class Broker(OldBroker):
         >>> broker.match_batch([b"<a n='7'/>", b"<b/>"], fields={"n": ("/a/@n", "int")}).fields.to_pydict()
         {'n': [7, None]}
         """
-        return self._match(documents, streams, arrival, threads, self._index.view(), shares, None, given_fields(fields))
+        typed = given_fields(fields)
+        report = self._match(documents, streams, arrival, threads, self._index.view(), shares, None, typed)
+        if typed is not None:
+            tally = FieldTally(typed)
+            tally.add(report.fields, report.errors, report.field_errors)
+            for warning in tally.warnings():
+                warnings.warn(warning, stacklevel=2)
+        return report
 
     def _match(
         self,

@@ -6,7 +6,7 @@ This module checks names, paths and types. The core evaluates the paths and cast
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Literal, TypeAlias
 
 import pyarrow as pa
@@ -16,7 +16,7 @@ from sardonyx.errors import SettingsError, SubscriptionError
 from sardonyx.model import FILTER_LANGUAGES, Namespaces, Subscription, is_unicode
 from sardonyx.registering import register_one
 
-__all__ = ["FieldSpec", "Fields", "GivenFields", "given_fields"]
+__all__ = ["FieldSpec", "FieldTally", "Fields", "GivenFields", "given_fields", "paths_and_types"]
 
 FieldSpec: TypeAlias = str | Sequence[str] | Mapping[str, str]
 """A path, whose value is a string; a pair of path and type; or a mapping with `path` and optionally `type`."""
@@ -45,6 +45,8 @@ _ALIASES = {
 _ARRAY = re.compile(r"array\s*<\s*(.*?)\s*>")
 _DECIMAL = re.compile(r"(?:decimal|dec|numeric)(?:\s*\(\s*([0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\))?")
 _MOST_DIGITS = 38
+_TELLING_DOCUMENTS = 20
+"""Fewer documents than these may well lack an optional value."""
 
 
 class Fields:
@@ -73,11 +75,9 @@ class Fields:
             raise SettingsError(f"fields is {fields!r}; it must map at least one name to a path, or to (path, type)")
         if language not in FILTER_LANGUAGES:
             raise SettingsError(f"the language of fields is {language!r}; it must be xpath or xpath3")
-        _check_names(list(fields))
-        index, pairs, columns = _core.Index(), {}, []
-        for name, given in fields.items():
+        index, pairs, columns = _core.Index(), paths_and_types(fields), []
+        for name, (path, kind) in pairs.items():
             try:
-                path, kind = pairs[name] = _path_and_type(given)
                 columns.append((name, _arrow_type(kind)))
                 expression = Subscription(name, path, language, namespaces, ignore_namespaces=ignore_namespaces)
                 register_one(index, expression, has_joined=False)  # the warnings are about matching
@@ -119,16 +119,56 @@ def given_fields(fields: GivenFields) -> Fields | None:
     return None if isinstance(fields, Mapping) and not fields else Fields(fields)
 
 
+class FieldTally:
+    """Finds the fields that no document has, as after a forgotten namespace. Not thread-safe."""
+
+    def __init__(self, fields: Fields, options: str = "namespaces or ignore_namespaces of Fields") -> None:
+        """`options` says where the user binds prefixes."""
+        self.unseen = list(fields.names)
+        """The fields that have had no value, no error and no warning so far."""
+        self._options, self._documents, self._has_values = options, 0, False
+
+    def add(self, values: Any, errors: Any, field_errors: Any) -> None:
+        """Count documents by the Arrow tables that `MatchReport` calls `fields`, `errors` and `field_errors`."""
+        if self.unseen:
+            seen = {name for name in self.unseen if values.column(name).null_count < len(values)}
+            seen.update(field_errors.column("field").unique().to_pylist() if len(field_errors) else ())
+            self.count(len(values) - errors.column("subscription_id").null_count, seen)
+
+    def count(self, documents: int, seen: Collection[str]) -> None:
+        """Count parsed documents, in some of which the fields `seen` had a value or an error."""
+        self._documents += documents
+        self._has_values |= bool(seen)
+        self.unseen = [name for name in self.unseen if name not in seen]
+
+    def warnings(self, *, is_complete: bool = False) -> list[str]:
+        """A message for each unseen field, once. Unless the input `is_complete`, a few documents may lack some."""
+        least = 1 if is_complete or not self._has_values else _TELLING_DOCUMENTS
+        if self._documents < least:
+            return []
+        names, self.unseen = self.unseen, []
+        where = "no document" if is_complete else "no document of a batch"
+        return [f"field {name!r} is in {where}; check its path, and {self._options}" for name in names]
+
+
+def paths_and_types(fields: Mapping[Any, Any]) -> dict[str, tuple[str, str]]:
+    """The path and the type of each field, as written; raises `SettingsError` for a wrong name or form."""
+    _check_names(list(fields))
+    return {name: _path_and_type(name, given) for name, given in fields.items()}
+
+
 def _check_names(names: Sequence[object]) -> None:
     seen: dict[str, str] = {}
     for name in names:
-        if not isinstance(name, str) or not name or not is_unicode(name) or "\0" in name:
+        if not isinstance(name, str):
+            raise SettingsError(f"field {name!r}: a name must be text; in YAML, put names such as no or 2024 in quotes")
+        if not name or not is_unicode(name) or "\0" in name:
             raise SettingsError(f"field {name!r}: a name must be text of at least one character")
         if (other := seen.setdefault(name.lower(), name)) != name:
             raise SettingsError(f"field {name!r}: Spark and SQL cannot tell it from {other!r}; rename one of them")
 
 
-def _path_and_type(given: object) -> tuple[str, str]:
+def _path_and_type(name: str, given: object) -> tuple[str, str]:
     match given:
         case str():
             return given, "string"
@@ -138,7 +178,10 @@ def _path_and_type(given: object) -> tuple[str, str]:
             return path, kind
         case {"path": str(path), **others} if not others:
             return path, "string"
-    raise SettingsError(f"it is {given!r}; it must be a path, a pair of path and type, or a mapping of path and type")
+    forms = "a path, a pair of path and type, or a mapping of path and type"
+    is_split = isinstance(given, dict | list) and any(str(part).count(")") > str(part).count("(") for part in given)
+    advice = '; in YAML, put a text with a comma in quotes, as in "decimal(12,2)"' if is_split else ""
+    raise SettingsError(f"field {name!r}: it is {given!r}; it must be {forms}{advice}")
 
 
 def _arrow_type(written: str) -> pa.DataType:

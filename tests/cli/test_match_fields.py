@@ -77,7 +77,7 @@ def test_parquet_and_json_keep_types_and_texts() -> None:
     assert lines(Path("out.jsonl").read_text()) == [ROWS[0], ROWS[1] | {"days": ["2026-05-04"]}]
 
 
-@pytest.mark.parametrize("formula", ["=1+1", "+1", "-1+2", "@SUM(A1)", " \n=1", "\t1", "\uff1d1"])
+@pytest.mark.parametrize("formula", ["=1+1", "+1", "-1+2", "@SUM(A1)", " =1", "\t1", "\uff1d1"])
 def test_csv_is_safe_in_a_spreadsheet(formula: str) -> None:
     Path("=c.xml").write_text(f"<o><who>{formula}</who><total>-5</total></o>", encoding="utf-8")
     result = match("-s", "q.txt", *FIELDS, "-f", "@n:double=-1.5", "-o", "out.csv", "in/a.xml", "=c.xml")
@@ -87,7 +87,36 @@ def test_csv_is_safe_in_a_spreadsheet(formula: str) -> None:
             ["in/a.xml", '["1", "2"]', "Müller", LARGE, "", "-1.5"],
             ["'=c.xml", "[]", f"'{formula}", "-5.00", "", "-1.5"],
         ]
-    assert "an apostrophe was put before 3 texts" in result.stderr
+    assert "an apostrophe was added to 3 texts" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("text", "safe"), [("a;=1", "a;'=1"), ('a; "@b"', 'a; "\'@b"'), (" \n=1", "' \n'=1"), ("a; b-c", "a; b-c")]
+)
+def test_csv_is_safe_where_a_spreadsheet_splits_at_other_signs(text: str, safe: str) -> None:
+    Path("c.xml").write_text(f"<o><who>{text}</who></o>")
+    match("-f", "who=/o/who", "-f", "all:array<string>=concat(';', '=1')", "-o", "out.csv", "c.xml")
+    with open("out.csv", encoding="utf-8", newline="") as file:
+        assert list(csv.reader(file))[1][2:] == [safe, '[";\'=1"]']
+
+
+@pytest.mark.parametrize(
+    ("output", "inputs"),
+    [
+        ("in/d.jsonl", ["in/d.jsonl"]),
+        ("in/../in/d.jsonl", ["in"]),
+        ("rules/s.csv", ["-s", "rules/s.csv", "in"]),
+        ("rules/s.csv", ["-s", "rules", "in"]),
+    ],
+)
+def test_an_input_is_never_replaced(output: str, inputs: list[str]) -> None:
+    Path("rules").mkdir()
+    Path("rules/s.csv").write_text("id,query\nall,/o\n")
+    Path("in/d.jsonl").write_text('{"payload": "<o/>"}\n')
+    before = Path(output).read_text()
+    result = match(*FIELDS, "-o", output, "--overwrite", *inputs)
+    assert (result.exit_code, Path(output).read_text()) == (codes.FAILED, before)
+    assert "is read by this command" in result.stderr
 
 
 def test_a_file_is_replaced_only_on_request() -> None:

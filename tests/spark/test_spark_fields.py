@@ -18,6 +18,7 @@ from sardonyx.errors import SettingsError
 from sardonyx.spark import dead_letter_rows, match_counts, matcher, notification_rows, prepare
 from sardonyx.spark.column.shipping import ShippedIndex
 from sardonyx.spark.column.task import MatchTask
+from sardonyx.spark.portability import is_connect
 from sardonyx.spark.schemas import MATCHES
 
 FIELDS = {"customer": "/order/customer", "total": ("/order/total", "decimal(12,2)")}
@@ -99,6 +100,17 @@ def test_the_sql_function(spark, orders):
     query = """SELECT sum(m.fields.total), count(m.fields.customer), sum(size(m.field_errors))
                FROM (SELECT typed_matches(payload, id) AS m FROM typed_orders)"""
     assert spark.sql(query).first() == (Decimal("250.50"), 2, 1)
+
+
+def test_the_driver_names_a_field_that_no_document_has(spark, orders, caplog):
+    if is_connect(spark):
+        pytest.skip("the warning is in the log of the server")
+    matches = matcher(SUBSCRIPTIONS)
+    matches.register("lost_matches", spark, fields={"in_sql": "/lost"})
+    column = matches("payload", document_id="id", fields={"in_column": "/lost"})
+    orders.select(column, sf.expr("lost_matches(payload, id)")).collect()
+    warnings = sorted(message.partition(" is in no document")[0] for message in caplog.messages)
+    assert warnings == ["field 'in_column'", "field 'in_sql'"]
 
 
 def test_without_fields_the_schemas_stay(orders):

@@ -7,10 +7,12 @@ from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import pytest
+import yaml
 
 pytest.importorskip("pyspark")
-from spark_support import drop
+from spark_support import configured, drop
 
+from sardonyx.cli.run import read_yaml
 from sardonyx.errors import SettingsError
 from sardonyx.spark import PipelineSettings, read_results, run_pipeline
 from sardonyx.spark.pipeline.messages import as_messages
@@ -74,6 +76,32 @@ def test_a_stream_with_joins_can_gain_a_field_but_not_change_a_type(spark, tmp_p
         run("c", {"n": "/*/@n"})
 
 
+@pytest.mark.parametrize("is_stream", [False, True])
+def test_a_field_that_no_document_has_gets_a_warning(spark, tmp_path, caplog, is_stream):
+    drop(tmp_path / "in", "with", ORDER.format("plenty"))
+    drop(tmp_path / "in", "without", "<other/>")
+    drop(tmp_path, "s.jsonl", '{"id": "all", "query": "/*"}\n')
+    more, reports = {"checkpoint": str(tmp_path / "state")} if is_stream else {}, []
+    run_pipeline(settings(tmp_path, fields=FIELDS | {"lost": "/order/name"}, **more), reports.append, spark)
+    assert [message for message in caplog.messages if message.startswith("field")] == [
+        "field 'lost' is in no document; check its path, and namespaces or ignore_namespaces under field_options"
+    ]
+    assert not [name for name in reports[0].counts if name.startswith("sardonyx")]
+
+
+def test_a_field_that_is_named_twice_gets_a_warning(tmp_path, capsys):
+    drop(tmp_path, "p.yaml", "fields:\n  a: {path: /a}\n  b: {path: /b}\n  a: /c\n")
+    assert read_yaml(tmp_path / "p.yaml")["fields"]["a"] == "/c"
+    assert capsys.readouterr().err.endswith("p.yaml:4: 'a' occurs twice, and only this last one counts\n")
+
+
+def test_times_as_text_are_exact_in_any_zone_of_the_session(spark):
+    row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, timestamp'1800-01-01 00:00:00Z' sent"
+    with configured(spark, {"spark.sql.session.timeZone": "America/New_York"}):
+        (record,) = as_messages(spark.sql(row), {}).collect()
+    assert json.loads(record.value)["sent"] == "1800-01-01T00:00:00.000000Z"
+
+
 def test_fields_are_in_the_value_of_a_kafka_record(spark):
     row = "SELECT 'd' document_id, 's' subscription_id, 'n' notification_id, 'mine' key, 7 value"
     (record,) = as_messages(spark.sql(row), {}).collect()
@@ -86,6 +114,8 @@ def test_fields_are_in_the_value_of_a_kafka_record(spark):
         ({"Result": "/a"}, "field 'Result': the results have a column of this name"),
         ({"a": "/x:a"}, "field 'a': .*prefix"),
         ({"a": ["/a", "money"]}, "field 'a': 'money' is no type"),
+        (yaml.safe_load("a: {path: /a, type: decimal(12,2)}"), "field 'a': .*put a text with a comma in quotes"),
+        (yaml.safe_load("no: /a"), "field False: .*in quotes"),
     ],
 )
 def test_a_wrong_field_is_refused_before_spark_starts(tmp_path, fields, message):

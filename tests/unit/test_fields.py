@@ -3,6 +3,7 @@
 import math
 import pickle
 import random
+import warnings
 from datetime import UTC, date, datetime
 from decimal import Decimal, localcontext
 from pathlib import Path
@@ -14,6 +15,8 @@ import pytest
 from sardonyx import Broker, BrokerSettings, Document, Fields, Limits, _core, read_documents
 from sardonyx.errors import KINDS, SettingsError
 from tests.support import field_oracle
+
+pytestmark = pytest.mark.filterwarnings("ignore:field .* is in no document")
 
 
 def read(document: str, path: str, kind: str, **options: Any) -> tuple[Any, list[dict[str, Any]]]:
@@ -222,3 +225,19 @@ def test_a_wrong_field_is_named_at_once(given: Any, reason: str) -> None:
 def test_wrong_names(fields: Any) -> None:
     with pytest.raises(SettingsError, match=r"^field"):
         Broker().match_batch([], fields=fields)
+
+
+@pytest.mark.parametrize(
+    ("documents", "named"),
+    [
+        (["<o xmlns='urn:o' n='1'><t/></o>", "<o"], ["n", "t"]),
+        (["<o n='1'/>"] * 19, []),
+        (["<o n='x'/>"] * 20, ["t"]),
+        (["<o n='1'/>"] * 20 + ["<o><t/></o>"], []),
+        (["<o", None], []),
+    ],
+)
+def test_a_field_that_no_document_has_gets_a_warning(documents: list[Any], named: list[str]) -> None:
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        Broker().match_batch(documents, fields={"n": ("/o/@n", "int"), "t": "/o/t"})
+    assert [str(each.message).partition(" is in no document")[0] for each in caught] == [f"field {n!r}" for n in named]

@@ -6,9 +6,10 @@ import codecs
 import csv
 import json
 import math
+import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from datetime import date
 from decimal import Decimal
 from pathlib import Path
@@ -30,6 +31,8 @@ _OWN_COLUMNS = [("document_id", pa.string()), ("subscription_ids", pa.list_(pa.s
 _ROW_GROUP_BYTES = 32 * 1024 * 1024
 _FORMULA = re.compile(r"[\t\r\n]|\s*[=+\-@\uff1d\uff0b\uff0d\uff20]")
 """The start of a text that a spreadsheet may evaluate, also in full-width characters."""
+_INNER_FORMULA = re.compile(r"([;\t\r\n][ \"]*)(?=[=+\-@\uff1d\uff0b\uff0d\uff20])")
+"""The same within a text. A spreadsheet that expects semicolons or tabs ignores the quotes, and starts a cell there."""
 
 
 def _specs(context: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> dict[str, tuple[str, str]]:
@@ -100,6 +103,14 @@ def python_rows(table: pa.Table) -> list[dict[str, Any]]:
     return rows
 
 
+def check_not_read(path: Path, inputs: Iterable[str | Path]) -> None:
+    """Raise `SettingsError` if the file of `--output` is among the inputs, or in a folder of subscriptions."""
+    for name in inputs if path.exists() else ():
+        with suppress(OSError):  # what is not there is reported when it is read
+            if path.samefile(name) or (os.path.isdir(name) and path.resolve().is_relative_to(Path(name).resolve())):
+                raise SettingsError(f"{path} is read by this command, so --output cannot replace it; choose another")
+
+
 @contextmanager
 def table_file(path: Path, fields: Fields | None, overwrite: bool) -> Iterator[Write]:
     """A function that adds rows to a file, which appears whole at the end of the block. Raises `SettingsError`."""
@@ -148,17 +159,19 @@ def _csv(file: IO[bytes], schema: pa.Schema) -> Iterator[Write]:
 
     def cell(value: Any) -> str:
         nonlocal escaped
-        if isinstance(value, str) and _FORMULA.match(value):
-            escaped += 1
-            return f"'{value}"
-        return as_text(value)
+        text = as_text(value)
+        safe = _INNER_FORMULA.sub(r"\1'", text)
+        if isinstance(value, str) and _FORMULA.match(text):
+            safe = f"'{safe}"
+        escaped += safe != text
+        return safe
 
     writer = csv.writer(codecs.getwriter("utf-8-sig")(file))
     writer.writerow(map(cell, schema.names))
     yield lambda rows: writer.writerows(map(cell, row.values()) for row in rows)
     if escaped:
         common.warn(
-            f"an apostrophe was put before {common.counted(escaped, 'text')} that a spreadsheet could run as a "
+            f"an apostrophe was added to {common.counted(escaped, 'text')} that a spreadsheet could run as a "
             "formula; .parquet and .jsonl keep every text as it is"
         )
 

@@ -16,12 +16,12 @@ import click
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
-from sardonyx.cli.fields import FIELD, OUTPUT, OVERWRITE, python_rows, table_file
+from sardonyx.cli.fields import FIELD, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
 from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
-from sardonyx.fields import Fields
+from sardonyx.fields import Fields, FieldTally
 from sardonyx.inputs.documents import FileReader
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchResult, omitted_nodes
@@ -130,7 +130,10 @@ def match(
         fields = Fields(field_specs, prefixes, ignore_namespaces) if field_specs else None
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
-        write = None if table_path is None else files.enter_context(table_file(table_path, fields, overwrite))
+        write = None
+        if table_path is not None:
+            check_not_read(table_path, [*sources, *(name for name in names if isinstance(name, str))])
+            write = files.enter_context(table_file(table_path, fields, overwrite))
         stats = population.broker.stats()
         has_results = stats["transformations"] + stats["joins"] > 0
         table = ResultTable(has_results, list(field_specs), only_results=write is not None)
@@ -142,9 +145,9 @@ def match(
         unreadable = UnreadableTally(population.broker.index)
         output.refused(list(population.report.refused))
         now = arrival or datetime.now(UTC)
-        match_batch = functools.partial(_match, population.broker, fields, nodes, now, unreadable)
+        tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
+        match_batch = functools.partial(_match, population.broker, fields, tally, nodes, now, unreadable)
         done = found = letters = parsed = 0
-        unseen = list(field_specs)
         is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
@@ -157,7 +160,6 @@ def match(
                 output.add(outcomes)
                 if write is not None:
                     write([_row(outcome) for outcome in outcomes if outcome.fields is not None])
-                unseen = [name for name in unseen if not any(_has_value(each, name) for each in outcomes)]
                 found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
                 letters += sum(len(outcome.letters) + len(outcome.field_errors) for outcome in outcomes)
                 parsed += sum(outcome.fields is not None for outcome in outcomes)
@@ -165,8 +167,8 @@ def match(
                 advance(done)
         output.end(done, len(population.broker))
         _warn_of(unreadable)
-        for name in unseen if parsed else ():
-            common.warn(f"field {name!r} is in no document; check its path, and --namespace or --ignore-namespaces")
+        for warning in () if tally is None else tally.warnings(is_complete=True):
+            common.warn(warning)
     context.exit(codes.of(found if sources else parsed, letters + len(population.report.refused)))
 
 
@@ -174,12 +176,6 @@ def _row(outcome: Outcome) -> dict[str, Any]:
     """A document as a row of `--output`. Bytes of a file name that are not UTF-8 are escaped."""
     name = outcome.name.encode(errors="backslashreplace").decode()
     return {"document_id": name, "subscription_ids": outcome.found, **(outcome.fields or {})}
-
-
-def _has_value(outcome: Outcome, field: str) -> bool:
-    """Whether the path of a field selected something, even if that could not be cast."""
-    is_reported = any(error["field"] == field for error in outcome.field_errors)
-    return is_reported or (outcome.fields or {}).get(field) is not None
 
 
 def _batches(documents: Iterator[Document | DeadLetter]) -> Iterator[_Batch]:
@@ -206,7 +202,13 @@ def _join(joiner: Joiner, batch: _Batch, outcomes: list[Outcome], now: datetime)
 
 
 def _match(
-    broker: Broker, fields: Fields | None, nodes: bool, now: datetime, unreadable: UnreadableTally, batch: _Batch
+    broker: Broker,
+    fields: Fields | None,
+    tally: FieldTally | None,
+    nodes: bool,
+    now: datetime,
+    unreadable: UnreadableTally,
+    batch: _Batch,
 ) -> list[Outcome]:
     outcomes = [
         Outcome(document.document_id or "", [], {}, [], [document] if isinstance(document, DeadLetter) else [])
@@ -214,7 +216,11 @@ def _match(
     ]
     readable = [(row, document) for row, document in enumerate(batch) if isinstance(document, Document)]
     documents = [document for _row, document in readable]
-    report = broker.match_batch(documents, arrival=now, fields=fields)
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "field ")  # the tally knows of all batches
+        report = broker.match_batch(documents, arrival=now, fields=fields)
+    if tally is not None:
+        tally.add(report.fields, report.errors, report.field_errors)
     unreadable.add(documents, now, report.threads)
     own = [outcomes[row] for row, _document in readable]
     values = [{} for _ in own] if report.fields is None else python_rows(report.fields)

@@ -213,12 +213,27 @@ def read_yaml(path: Path) -> dict[str, Any]:
     import yaml
 
     try:
-        value = yaml.safe_load(path.read_text(encoding="utf-8"))
+        text = path.read_text(encoding="utf-8")
+        value = yaml.safe_load(text)
     except (yaml.YAMLError, UnicodeDecodeError) as error:
         raise SettingsError(f"{path} is not YAML: {error}") from error
     if not isinstance(value, dict):
         raise SettingsError(f"{path} holds {type(value).__name__}; a pipeline is a mapping of settings")
+    for key in _repeated_keys(yaml.compose(text, yaml.SafeLoader), set()):
+        common.warn(f"{path}:{key.start_mark.line + 1}: {key.value!r} occurs twice, and only this last one counts")
     return value
+
+
+def _repeated_keys(node: Any, visited: set[int]) -> Iterator[Any]:
+    """The keys of nested YAML mappings that replace an earlier key, which the loader does without a word."""
+    if node.id == "mapping" and id(node) not in visited:
+        visited.add(id(node))
+        names = set()
+        for key, value in node.value:
+            if key.value in names and key.value != "<<":
+                yield key
+            names.add(key.value)
+            yield from _repeated_keys(value, visited)
 
 
 def _check(settings: PipelineSettings) -> None:

@@ -101,8 +101,8 @@ class Matcher:
         replays a micro-batch. Needs an active Spark session, which ships the index to the executors.
 
         `fields` is a `sardonyx.Fields`, or its mapping. These typed values are read in the same parse, into the members
-        `fields` and `field_errors`; a wrong field raises `SettingsError`. Only a matcher without subscriptions needs no
-        `document_id`.
+        `fields` and `field_errors`; a wrong field raises `SettingsError`, and the logger `sardonyx` names a field that
+        is in no document of a task. Only a matcher without subscriptions needs no `document_id`.
 
             matches("payload", document_id="id", fields={"total": ("/order/total", "decimal(12,2)")})
         """
@@ -119,14 +119,22 @@ class Matcher:
         arrival: str | Column | datetime | None,
         profile: Mapping[str, Any] | None = None,
         fields: Fields | None = None,
+        tallies_fields: bool = True,
     ) -> Column:
-        """With the fields of a `profile`, the driver logs the documents that it does not recognise."""
-        task: ColumnTask = MatchTask(self.index.reference(), ids=self._ids, profile=profile, fields=fields)
-        if profile is not None:
-            task = WrappedTask(logging_on_driver(task, SparkSession.active()), task.kind)
+        task = self._task(SparkSession.active(), profile, fields, tallies_fields)
         arguments = (as_column(payload), as_text(document_id), as_text(stream), as_microseconds(arrival))
         column: Column = column_function(task)(*arguments)
         return column
+
+    def _task(
+        self, spark: SparkSession, profile: Mapping[str, Any] | None, fields: Fields | None, tallies_fields: bool
+    ) -> ColumnTask:
+        """The driver logs the documents that a `profile` does not recognise, and the fields that no document has."""
+        task = MatchTask(
+            self.index.reference(spark), ids=self._ids, profile=profile, fields=fields, tallies_fields=tallies_fields
+        )
+        warns = profile is not None or (fields is not None and tallies_fields)
+        return WrappedTask(logging_on_driver(task, spark), task.kind) if warns else task
 
     def register(self, name: str, spark: SparkSession | None = None, *, fields: GivenFields = None) -> None:
         """Make the column available to Spark SQL as a temporary function.
@@ -139,8 +147,8 @@ class Matcher:
             matcher("subscriptions.yaml").register("matches")
             spark.sql("SELECT id, inline(m.notifications) FROM (SELECT id, matches(payload, id) AS m FROM orders)")
         """
-        session, typed = spark or SparkSession.active(), given_fields(fields)
-        session.udf.register(name, sql_function(MatchTask(self.index.reference(session), ids=self._ids, fields=typed)))
+        session = spark or SparkSession.active()
+        session.udf.register(name, sql_function(self._task(session, None, given_fields(fields), tallies_fields=True)))
 
 
 def as_column(given: str | Column | None) -> Column:

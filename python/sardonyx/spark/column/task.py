@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -15,7 +16,7 @@ from pyspark.sql.types import StructType
 
 from sardonyx import _core
 from sardonyx.errors import SettingsError
-from sardonyx.fields import Fields
+from sardonyx.fields import Fields, FieldTally
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column import nested
 from sardonyx.spark.column.answers import Tables, answers, with_errors
@@ -34,6 +35,7 @@ MAX_ROW_RESULT_BYTES = 1024 * 1024 * 1024
 
 _MATCHES, _WITNESSES = arrow_type(MATCHES), arrow_type(WITNESSES)
 _ARGUMENTS = ("payload", "document_id", "stream")
+_LOG = logging.getLogger("sardonyx")
 
 
 class ColumnTask(Protocol):
@@ -69,6 +71,8 @@ class MatchTask:
     profile: Mapping[str, Any] | None = None
     """The fields of a profile; documents that it does not recognise are logged."""
     fields: Fields | None = None
+    tallies_fields: bool = False
+    """Whether the fields that are in no document of a task are logged."""
 
     @property
     def kind(self) -> StructType:
@@ -84,6 +88,7 @@ class MatchTask:
             check = FormatCheck(self.profile)
 
         reader, members = None if self.fields is None else self.fields._reader, list(arrow_type(self.kind))
+        tally = FieldTally(self.fields) if self.fields is not None and self.tallies_fields else None
 
         def ask(documents: pa.RecordBatch) -> Tables:
             payloads, streams, arrivals = map(documents.column, ("payload", "stream", "arrival"))
@@ -96,6 +101,8 @@ class MatchTask:
             if reader is None:
                 return matches, errors
             values, field_errors = others[-2:]
+            if tally is not None:
+                tally.add(values, errors, field_errors)
             records = {"document": nested.row_numbers(len(values)), "fields": structs(values, members[-2].type)}
             return matches, errors, pa.record_batch(records), field_errors
 
@@ -110,6 +117,8 @@ class MatchTask:
                 start += len(values)
         if check is not None:
             check.warn()
+        for warning in () if tally is None else tally.warnings():
+            _LOG.warning("%s", warning)
 
     def _values(self, documents: pa.RecordBatch, matches: pa.RecordBatch, errors: pa.RecordBatch) -> Iterator[pa.Array]:
         """The structs of some documents, in arrays of about `output_bytes`, or of one document that has more."""

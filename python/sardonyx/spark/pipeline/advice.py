@@ -1,4 +1,4 @@
-"""Warnings about settings and data with which a pipeline runs, but misses notifications."""
+"""Warnings about settings and data with which a pipeline runs, but misses notifications or values."""
 
 from __future__ import annotations
 
@@ -8,13 +8,18 @@ from collections.abc import Iterator
 from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as sf
 
+from sardonyx.fields import Fields, FieldTally
+from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.settings import PipelineSettings
 
-__all__ = ["SHARED_TIMES", "JoinAdvice", "lossy_options"]
+__all__ = ["SHARED_TIMES", "FieldAdvice", "JoinAdvice", "lossy_options"]
 
 SHARED_TIMES = "sardonyx_shared_times"
 """The name of the metric of `JoinAdvice.metrics`."""
+
+_SEEN = "sardonyx_seen_"
+"""Begins the names of the metrics of `FieldAdvice.metrics`."""
 
 _LOSSY_OPTIONS = {
     ("ignoreCorruptFiles", "true"): "the rest of a file that cannot be read",
@@ -47,6 +52,33 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
         )
     if "mode" in map(str.lower, settings.sink.options) and settings.sink.format in (*FILE_SOURCES, "delta"):
         yield "the sink option mode has no effect: a stream appends, and sink.overwrite lets a run replace its results"
+
+
+class FieldAdvice:
+    """Names the fields that are in no document of a run. Not thread-safe."""
+
+    def __init__(self, fields: Fields | None) -> None:
+        self._tally = fields and FieldTally(fields, "namespaces or ignore_namespaces under field_options")
+
+    def metrics(self) -> list[Column]:
+        """What to observe of the documents of the next batch, for `count`."""
+        metrics = []
+        for number, name in enumerate(self._tally.unseen if self._tally else ()):
+            has_value = sf.col(f"matches.fields.{quoted(name)}").isNotNull()
+            has_error = sf.array_contains("matches.field_errors.field", name)
+            metrics.append(sf.count_if(has_value | has_error).alias(f"{_SEEN}{number}"))
+        return metrics
+
+    def count(self, counts: dict[str, int]) -> None:
+        """Take the `metrics` out of the counts of a batch."""
+        if self._tally:
+            seen = [name for number, name in enumerate(self._tally.unseen) if counts.pop(f"{_SEEN}{number}")]
+            self._tally.count(counts["documents"] - counts["dead_letters"], seen)
+
+    def warn(self, *, is_complete: bool) -> None:
+        """Log the unseen fields, after a batch or at the end of the run."""
+        for warning in self._tally.warnings(is_complete=is_complete) if self._tally else ():
+            _LOG.warning("%s", warning)
 
 
 class JoinAdvice:

@@ -29,7 +29,7 @@ from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
-from sardonyx.spark.pipeline.advice import SHARED_TIMES, JoinAdvice, lossy_options
+from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
 from sardonyx.spark.pipeline.rows import result_rows
@@ -123,6 +123,7 @@ def run_pipeline(
     state_store = STATE_STORE if settings.checkpoint is not None and settings.joins_on == "executors" else {}
     require_classic("a pipeline", spark)
     session = spark or local_session(settings.cores, settings=state_store | settings.spark)
+    require_classic("a pipeline", session)  # its settings may have chosen Spark Connect
     opens_files = settings.source.format == "binaryFile" and settings.source.is_read_by_tasks
     opened = OpenedFiles(session) if opens_files and settings.checkpoint is not None else None
     run_documents(source_documents(session, settings, opened), settings, on_batch or (lambda _: None), Hooks(), opened)
@@ -201,7 +202,9 @@ def _run_once(
         warnings.warn(problem, stacklevel=2)
     matches = Matcher(population, settings.limits, settings.notification_ids)
     profile, fields = _profile_fields(settings), settings.typed_fields()
-    column = matches._column("payload", "document_id", "stream", settings.arrival, profile, fields)
+    column = matches._column(
+        "payload", "document_id", "stream", settings.arrival, profile, fields, tallies_fields=False
+    )
     matched = documents.select("*", column.alias("matches"))
     joined = None
     if population.generation.joins:
@@ -218,7 +221,9 @@ def _run_once(
                 arrival=settings.arrival,
             )
         )
-    results = _observed_results(matched, joined, counts, _metrics(settings, hooks), advice, settings)
+    unseen = FieldAdvice(fields)
+    metrics = [*_metrics(settings, hooks), *unseen.metrics()]
+    results = _observed_results(matched, joined, counts, metrics, advice, settings)
 
     def write() -> None:
         sink.claim()
@@ -228,6 +233,8 @@ def _run_once(
 
     _cancellable(spark, write, hooks.poll)
     report = _report(0, matches, counts, joined, started, {}, advice, sink)
+    unseen.count(report.counts)
+    unseen.warn(is_complete=True)
     hooks.count(report, joined)
     sink.finish(0, matches, report.counts)
     _warn_if_empty(report, settings)
@@ -267,6 +274,8 @@ def _cancellable(spark: SparkSession, work: Callable[[], Any], poll: Callable[[]
 
 class _PipelineBatch(EachBatch):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
+
+    _tallies_fields = False
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:
         if written := self.checkpoint.written_documents(batch_id):
@@ -331,15 +340,18 @@ def _run_stream(
     opened: OpenedFiles | None,
 ) -> None:
     started, busy, advice = time.monotonic(), threading.Lock(), JoinAdvice(settings)
-    metrics = _metrics(settings, hooks)
+    fields = settings.typed_fields()
+    metrics, unseen = _metrics(settings, hooks), FieldAdvice(fields)
 
     def handle(matched: DataFrame, joined: DataFrame | None, batch_id: int) -> None:
         counts = Observation()
-        results = _observed_results(matched, joined, counts, metrics, advice, settings)
+        results = _observed_results(matched, joined, counts, [*metrics, *unseen.metrics()], advice, settings)
         assert each.matcher is not None
         sink.write(results, batch_id, each.matcher)
         _ensure_observed(results, counts)
         report = _report(batch_id, each.matcher, counts, joined, started, dict(each.join_stats), advice, sink)
+        unseen.count(report.counts)
+        unseen.warn(is_complete=False)
         hooks.count(report, joined)
         sink.finish(batch_id, each.matcher, report.counts)
         each.checkpoint.record_written(batch_id, report.counts["documents"])
@@ -373,9 +385,7 @@ def _run_stream(
             settings.arrival,
             settings.allow_empty_subscriptions,
         )
-        each = _PipelineBatch(
-            settings.subscriptions, checkpoint, handle, columns, *options, *more, fields=settings.typed_fields()
-        )
+        each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, fields=fields)
         each._profile = _profile_fields(settings)
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
@@ -409,6 +419,7 @@ def _run_stream(
         query = writer.trigger(**trigger).start()
         try:
             _interruptible(watch, stop, hooks.poll)
+            unseen.warn(is_complete=True)
             return
         except StreamingQueryException as error:
             if not attempts_left or each.matcher is not None or "failed to connect back" not in str(error):

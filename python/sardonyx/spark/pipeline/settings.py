@@ -7,11 +7,11 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Annotated, Any, Literal
 
-from pydantic import BeforeValidator, Field, PlainValidator, model_validator
+from pydantic import BeforeValidator, Field, PlainValidator, field_validator, model_validator
 from pydantic_core import PydanticCustomError
 
 from sardonyx.errors import SettingsError
-from sardonyx.fields import Fields
+from sardonyx.fields import Fields, paths_and_types
 from sardonyx.notification_ids import IdRule
 from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
@@ -269,6 +269,14 @@ class PipelineSettings(Settings, frozen=True):
             **options.namespaces,
         }
         return Fields(self.fields, namespaces or None, options.ignore_namespaces, options.language)
+
+    @field_validator("fields", mode="before")
+    @classmethod
+    def _has_forms_of_fields(cls, given: Any) -> Any:
+        """Pydantic would complain only that a wrong form is no string."""
+        if isinstance(given, dict):
+            paths_and_types(given)
+        return given
 
     @model_validator(mode="after")
     def _has_valid_fields(self) -> PipelineSettings:

@@ -121,6 +121,8 @@ class EachBatch:
 
     _profile: Mapping[str, Any] | None = None
     """The fields of a pipeline's profile, for `Matcher._column`."""
+    _tallies_fields = True
+    """False for a pipeline, which looks for unseen fields in whole batches."""
 
     def __init__(
         self,
@@ -222,7 +224,7 @@ class EachBatch:
             pinned = sf.col(_PINNED)
             arrival = pinned if self._arrival is None else sf.coalesce(as_timestamp(self._arrival), pinned)
             given = (payload, document_id, stream, arrival)
-            column = matcher._column(*given, self._profile, self._fields)  # type: ignore[arg-type]
+            column = matcher._column(*given, self._profile, self._fields, self._tallies_fields)  # type: ignore[arg-type]
             self._column = key, column.alias("matches")
         return self._column[1]
 
