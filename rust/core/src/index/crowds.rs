@@ -4,7 +4,6 @@
 //! the constants by which they are looked up. Filters whose forms are too rare for columns are also in a crowd with all
 //! other such filters that ask for the same paths and constants. Forms are hashes that are the same in every segment.
 
-use super::access::accesses;
 use super::segment::{Segment, Signature};
 use super::table::MIN_TABLE_ROWS;
 use crate::pattern::{Atom, AtomTest, Value};
@@ -13,7 +12,6 @@ use crate::xpath::ast::{CompareOp, ConstantRef, Query};
 use crate::xpath::symbols::SymbolTable as _;
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use smallvec::{SmallVec, smallvec};
 use std::hash::BuildHasher;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +20,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub const RARE_FORMS: u64 = 0;
 /// A signature with fewer rows has a rare form.
 const MIN_COMMON_ROWS: usize = 2 * MIN_TABLE_ROWS;
-/// A further list that would put a row in more crowds counts as one constant.
+/// A further list that would put a row in more crowds counts as one constant, made of so many members at most.
 const MAX_COMBINATIONS: usize = 32;
 
 /// The forms of those signatures of a segment whose candidates have to be evaluated.
@@ -81,10 +79,9 @@ fn with_rare_forms(form: u64, signature: &Signature) -> impl Iterator<Item = u64
 pub struct CrowdKey {
     /// A hash of what all rows have in common.
     base: u64,
-    /// The slots of the constants by which rows are looked up.
-    slots: Vec<u32>,
-    /// For each list or `or` its slots, of which a document needs only one. A row is in a crowd for each combination.
-    alternatives: Vec<Vec<u32>>,
+    /// For each way to satisfy the filter, the slots of the constants that a document then has to have. An `or` and a
+    /// list have several ways, and a row is in a crowd for each.
+    ways: Vec<Vec<u32>>,
 }
 
 impl Segment {
@@ -114,32 +111,24 @@ impl Segment {
         view.constants(signature, signature.rows.start, &mut constants);
         let (query, pattern) = (view.query(signature), view.pattern(signature, &constants));
         let chosen: Vec<&Atom> = view.access(signature, &pattern).collect();
-        let shared = || pattern.shared().map(|leaf| &leaf.atom);
         // A computed value is looked up only where enough rows share it, together with the constants in it.
         let is_computed = |atom: &Atom| match atom.value {
             Some(Value::Of(expr)) if form == RARE_FORMS || query.facts(expr).has_constants() => chosen.contains(&atom),
             _ => true,
         };
-        let (mut slots, mut alternatives, mut combinations) = (Vec::new(), Vec::new(), 1);
-        for access in accesses(&pattern) {
-            if access.atoms.iter().all(|atom| is_selective(atom, shared()) && is_computed(atom)) {
-                let own: Vec<u32> = access.atoms.iter().flat_map(|atom| slots_of(atom.test)).collect();
-                if own.len() > 1 && (combinations == 1 || combinations * own.len() <= MAX_COMBINATIONS) {
-                    combinations *= own.len();
-                    alternatives.push(own);
-                } else {
-                    slots.extend(own);
-                }
-            }
+        let mut ways = Vec::new();
+        for conjunction in &pattern.conjunctions {
+            let atoms = || conjunction.leaves.iter().map(|leaf| &leaf.atom);
+            ways.extend(combinations(atoms().filter(|atom| is_selective(atom, atoms()) && is_computed(atom))));
         }
-        slots.sort_unstable();
-        slots.dedup();
+        ways.sort_unstable();
+        ways.dedup();
         if form == RARE_FORMS {
-            let base = self.hash_of_paths(shared().chain(chosen.iter().copied()));
-            return Some(CrowdKey { base, slots, alternatives });
+            let shared = pattern.shared().map(|leaf| &leaf.atom);
+            return Some(CrowdKey { base: self.hash_of_paths(shared.chain(chosen.iter().copied())), ways });
         }
-        let looked_up: HashSet<u32, FixedState> = alternatives.iter().flatten().chain(&slots).copied().collect();
-        (looked_up.len() < signature.slots as usize).then_some(CrowdKey { base: form, slots, alternatives })
+        let looked_up: HashSet<u32, FixedState> = ways.iter().flatten().copied().collect();
+        (looked_up.len() < signature.slots as usize).then_some(CrowdKey { base: form, ways })
     }
 
     /// A hash of the paths of atoms, in any order.
@@ -166,12 +155,8 @@ impl Segment {
     }
 
     /// The crowds of a row, if it is evaluated row by row.
-    pub fn crowds_of(&self, key: &CrowdKey, signature: &Signature, row: u32) -> SmallVec<[u64; 4]> {
-        let common = self.hash_of_slots(key.base, signature, row, key.slots.iter().copied());
-        let with = |crowd: u64, slot: u32| self.hash_of_slots(crowd, signature, row, std::iter::once(slot));
-        key.alternatives.iter().fold(smallvec![common], |crowds: SmallVec<[u64; 4]>, slots| {
-            crowds.into_iter().flat_map(|crowd| slots.iter().map(move |slot| with(crowd, *slot))).collect()
-        })
+    pub fn crowds_of(&self, key: &CrowdKey, signature: &Signature, row: u32) -> impl Iterator<Item = u64> {
+        key.ways.iter().map(move |slots| self.hash_of_slots(key.base, signature, row, slots.iter().copied()))
     }
 
     /// The crowds of a form. They are found when first needed, and kept.
@@ -212,6 +197,20 @@ fn is_selective<'p>(atom: &Atom, mut others: impl Iterator<Item = &'p Atom>) -> 
         }),
         test => test.is_looked_up(),
     }
+}
+
+/// The slots of atoms that hold together, for each choice of one member from each list.
+fn combinations<'p>(atoms: impl Iterator<Item = &'p Atom>) -> Vec<Vec<u32>> {
+    let mut ways: Vec<Vec<u32>> = vec![Vec::new()];
+    for slots in atoms.map(|atom| slots_of(atom.test)) {
+        if slots.len() > 1 && (ways.len() == 1 || ways.len() * slots.len() <= MAX_COMBINATIONS) {
+            let with = |way: &[u32], slot: u32| [way, &[slot]].concat();
+            ways = ways.iter().flat_map(|way| slots.clone().map(move |slot| with(way, slot))).collect();
+        } else {
+            ways.iter_mut().for_each(|way| way.extend(slots.clone().take(MAX_COMBINATIONS)));
+        }
+    }
+    ways
 }
 
 fn slots_of(test: AtomTest) -> Range<u32> {
