@@ -59,8 +59,8 @@ class RegisterReport(OldRefused, OldDuration):
     """The generation of the index that has them."""
     warnings: tuple[str, ...] = ()
     """What may be a mistake: files that were left out because they are empty or of an unknown kind, subscriptions of an
-    index that were replaced, queries that can never match, may mislead or cannot be indexed, and how many are
-    evaluated on every document."""
+    index that were replaced, queries that can never match or may mislead, and forms of queries that are tried
+    one by one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -334,7 +334,8 @@ class ExplanationState(Model):
     result: str | None = Field(description="The result of a transformation.")
     error: str | None = Field(description="Why it could not be evaluated.")
     hints: list[str] = Field(
-        default=[], description="Values that it cannot read, and look-alike characters that may be why it misses."
+        default=[],
+        description="Values that it cannot read, look-alike characters that may make it miss, and whether it is slow.",
     )
 
 
