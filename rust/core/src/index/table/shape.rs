@@ -283,6 +283,7 @@ impl Analysis<'_, '_> {
                 return Some(self.part(condition, scope));
             }
             Expr::Hinted(_, condition) => (Class::Known, vec![self.condition(condition, scope)?]),
+            Expr::Fails(operand) => (Class::Known, vec![self.part(operand, scope)]),
             Expr::And(..) | Expr::Or(..) => (Class::Known, self.junction(expr, scope)?),
             Expr::Compare(op, a, b) | Expr::General(op, a, b) | Expr::Value(op, a, b) => {
                 let parts = vec![self.part(a, scope), self.part(b, scope)];

@@ -305,6 +305,21 @@ impl<'d> Evaluator<'d> {
         })
     }
 
+    /// Whether a subexpression raises a dynamic error if it is evaluated strictly.
+    pub(crate) fn fails_at(
+        &mut self,
+        query: Query<'d>,
+        expr: ExprId,
+        constants: &[ConstantRef<'d>],
+        focus: &Focus<'d>,
+    ) -> Result<bool, EvaluateError> {
+        let fails = self.lenient(query, constants, |run| {
+            run.nesting = 1;
+            run.focused(&focus.item, (focus.position, focus.size), |run, context| run.fails(expr, context))
+        })?;
+        Ok(fails != Some(false))
+    }
+
     /// The nodes that one step selects from nodes in document order, its first `predicates` predicates applied.
     pub(crate) fn step_nodes(
         &mut self,

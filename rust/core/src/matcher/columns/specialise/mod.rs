@@ -6,6 +6,7 @@
 
 mod calls;
 mod comparisons;
+mod failures;
 mod numbers;
 mod paths;
 mod values;
@@ -84,6 +85,8 @@ pub(super) struct Specialiser<'s, 'd> {
     row: SmallVec<[ConstantRef<'d>; 8]>,
     /// The variables in scope whose values differ between rows, innermost last. The evaluator has the others.
     variables: Vec<(u32, Values<'d>)>,
+    /// Inside of [`Expr::Fails`]: where some part raises an error, also one that a filter ignores.
+    errors: Option<Conditions>,
 }
 
 impl<'s, 'd> Specialiser<'s, 'd> {
@@ -106,6 +109,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             prefers_dictionaries,
             row: SmallVec::new(),
             variables: Vec::new(),
+            errors: None,
         }
     }
 
@@ -180,7 +184,8 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     /// Where the effective boolean value of a part is the one that is `wanted`.
     fn condition(&mut self, part: &Part, context: &Context<'d>, wanted: bool) -> Specialised<Condition> {
         match self.transparent_condition(part, context, wanted) {
-            Err(Stop::Opaque) => Ok(OPAQUE),
+            Err(Stop::Opaque) if self.errors.is_none() => Ok(OPAQUE),
+            Ok(held) if self.errors.is_some() => self.note_unknown(part, context, (held, wanted)).map(|()| held),
             other => other,
         }
     }
@@ -212,6 +217,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             (Expr::Hinted(..) | Expr::Call(Function::Boolean, _) | Expr::Apply(Function::Boolean, _), [operand]) => {
                 return self.condition(operand, context, wanted);
             }
+            (Expr::Fails(_), [operand]) => return self.fails(operand, context, wanted),
             (Expr::Compare(op, ..), [a, b]) => return self.converting_comparison(op, a, b, context, wanted),
             (Expr::General(op, ..), [a, b]) => return self.general_comparison(op, a, b, context, wanted),
             (Expr::Bind(binder @ (Binder::Some | Binder::Every), slot, ..), [value, body]) => {
@@ -289,7 +295,12 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     /// The value of a part.
+    #[inline]
     fn values(&mut self, part: &Part, context: &Context<'d>) -> Specialised<Values<'d>> {
+        if self.errors.is_some() { self.strict_values(part, context) } else { self.lenient_values(part, context) }
+    }
+
+    fn lenient_values(&mut self, part: &Part, context: &Context<'d>) -> Specialised<Values<'d>> {
         self.charge(PART_COST)?;
         match part.mode {
             Mode::Opaque => Err(Stop::Opaque),
@@ -387,7 +398,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 _,
             )
             | (Expr::And(..) | Expr::Or(..) | Expr::Compare(..) | Expr::General(..), _)
-            | (Expr::Hinted(..) | Expr::Bind(..), _) => return self.truth_values(part, context),
+            | (Expr::Hinted(..) | Expr::Bind(..) | Expr::Fails(_), _) => return self.truth_values(part, context),
             (call @ (Expr::Call(function, _) | Expr::Apply(function, _)), arguments) => {
                 return self.call(function, matches!(call, Expr::Call(..)), arguments, context);
             }

@@ -133,8 +133,9 @@ impl<'d> Specialiser<'_, 'd> {
             let contexts = self.contexts(items, self.query.facts(predicate.expr).is_positional())?;
             for ((has_item, _), context) in items.iter_mut().zip(&contexts) {
                 let held = match self.kind(predicate) {
+                    Type::Any if self.errors.is_some() => return Err(Stop::Opaque),
                     Type::Number | Type::Any => match self.numeric_predicate(predicate, context) {
-                        Err(Stop::Opaque) => OPAQUE,
+                        Err(Stop::Opaque) if self.errors.is_none() => OPAQUE,
                         held => held?,
                     },
                     _ => self.condition(predicate, context, true)?,
