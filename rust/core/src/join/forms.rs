@@ -1,66 +1,89 @@
 //! Joins whose blocks cost a document one search each, although they differ only in constants.
 
-use super::parts::DefinitionId;
+use super::parts::{Definition, DefinitionId, SourceKind};
 use super::paths::CompiledPath;
 use super::population::Population;
-use crate::xpath::ast::{CompareOp, ConstantRef, Expr, Function, Query};
+use crate::xpath::ast::{CompareOp, Constant, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::query_text;
 use foldhash::fast::FixedState;
 use std::hash::{BuildHasher, Hash, Hasher};
 
 impl Population {
-    /// Two hashes that are the same in every population: a form, and a variant of it. A document has to be searched for
-    /// each variant of a form, or for a large part of them. `None` if the join has no such constants, or is not there.
-    pub fn linear_form(&self, id: &str) -> Option<(u64, u64)> {
+    /// The hashes of a join's crowd and of its variant. A document has to be searched for each variant of a crowd, or
+    /// for a large part of them. `None` if the join has no such constants, or is not there.
+    pub(super) fn linear_form(&self, id: &str) -> Option<(u64, u64)> {
         let queries = self.find(id)?.steps.iter().map(|step| &self.queries()[*step]);
-        let [mut form, mut variant] = [(); 2].map(|()| FixedState::default().build_hasher());
+        let [mut crowd, mut variant] = [(); 2].map(|()| FixedState::default().build_hasher());
         let mut is_linear = false;
         for id in queries.flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes)) {
             let definition = &self.parts().definitions[*id];
-            if definition.from_root.is_none() {
+            let SourceKind::Pattern { stream, .. } = &self.parts().sources[definition.key.source].kind else {
+                continue;
+            };
+            if !self.way_to(definition).any(has_own_constants) {
                 continue;
             }
-            let path = self.paths().get(definition.key.path);
-            let mut constants = path.constants(&[]);
-            let is_unindexed = self.is_unindexed(*id);
-            let slots = if is_unindexed { (0..constants.len() as u32).collect() } else { unselective(path) };
-            if slots.is_empty() {
+            if let Some(of_filter) = self.crowd_of_filter(*id) {
+                of_filter.hash(&mut crowd);
+            } else if !unselective(self.paths().get(definition.key.path)).is_empty() {
+                self.way_to(definition).for_each(|path| self.selective_text(path).hash(&mut crowd));
+            } else {
                 continue;
             }
             is_linear = true;
-            self.paths().full_text(definition.key.path).hash(&mut variant);
-            slots.into_iter().for_each(|slot| constants[slot as usize] = ConstantRef::Number(0.0));
-            query_text(path.query(), &constants, self.paths().symbols(), None).hash(&mut form);
+            stream.hash(&mut crowd);
+            id.hash(&mut variant);
         }
-        is_linear.then(|| (form.finish(), variant.finish()))
+        is_linear.then(|| (crowd.finish(), variant.finish()))
     }
 
-    /// Whether the index tries the filter of a definition on its own.
-    fn is_unindexed(&self, definition: DefinitionId) -> bool {
+    /// The paths of a definition and of those that it hangs from.
+    fn way_to<'p>(&'p self, definition: &'p Definition) -> impl Iterator<Item = &'p CompiledPath> {
+        let way = std::iter::successors(Some(definition), |at| self.parts().definitions.get(at.key.parent?));
+        way.map(|at| self.paths().get(at.key.path))
+    }
+
+    /// The crowd of a definition's filter, if the index evaluates that row by row.
+    fn crowd_of_filter(&self, definition: DefinitionId) -> Option<u64> {
         let filters = self.filters();
-        filters.find(&definition.to_string()).is_some_and(|(segment, number)| {
-            let view = filters.segments[segment].segment.view();
-            view.signature_of(view.row_of(number)).is_unindexed()
-        })
+        let (number, own) = filters.find(&definition.to_string())?;
+        let segment = &filters.segments[number].segment;
+        let row = segment.view().row_of(own);
+        let signature = segment.view().signature_of(row);
+        let key = segment.row_wise_key(&signature)?;
+        segment.crowds_of(&key, &signature, row).next()
+    }
+
+    /// The text of a path with zero for its [`unselective`] constants.
+    fn selective_text(&self, path: &CompiledPath) -> String {
+        let mut constants = path.constants(&[]);
+        unselective(path).into_iter().for_each(|slot| constants[slot as usize] = ConstantRef::Number(0.0));
+        query_text(path.query(), &constants, self.paths().symbols(), None)
     }
 }
 
-/// The slots of the constants that most values pass, and that are no thresholds: those of `!=`, of an order, and those
-/// under `not`.
+/// Whether a path has other constants than its thresholds.
+fn has_own_constants(path: &CompiledPath) -> bool {
+    path.parts().2.len() > path.thresholds.len()
+}
+
+/// The slots of the constants that most values pass, and that are no thresholds: the operands of `!=` and of an order, the
+/// numbers inside of these, and all constants under `not`.
 fn unselective(path: &CompiledPath) -> Vec<u32> {
-    let query = path.query();
-    let (mut slots, mut cells) = (Vec::new(), Vec::new());
+    let (query, constants) = (path.query(), path.parts().2);
+    let slots_below = |root: u32| {
+        let mut cells = Vec::new();
+        Query { root, ..query }.extract(&mut cells);
+        cells.into_iter().filter_map(|cell| cell.slot())
+    };
+    let mut slots = Vec::new();
     for id in 0..query.cells.len() as u32 {
         match query.as_expr(id) {
             Some(Expr::Compare(op, a, b)) if op != CompareOp::Equal => {
-                let unsigned =
-                    [a, b].map(|side| if let Expr::Negate(number) = query.expr(side) { number } else { side });
-                slots.extend(unsigned.into_iter().filter_map(|side| query.cells[side as usize].slot()));
+                slots.extend([a, b].into_iter().filter_map(|side| query.cells[side as usize].slot()));
+                slots.extend(slots_below(id).filter(|slot| matches!(constants[*slot as usize], Constant::Number(_))));
             }
-            Some(Expr::Call(Function::Not, _)) => {
-                Query { root: id, ..query }.extract(&mut cells);
-                slots.extend(cells.iter().filter_map(|cell| cell.slot()));
-            }
+            Some(Expr::Call(Function::Not, _)) => slots.extend(slots_below(id)),
             _ => {}
         }
     }

@@ -1,5 +1,6 @@
 //! The plans that a document may have something for: their filters, in an index like that of any others.
 
+use super::forms::Form;
 use super::necessary::NecessaryFilter;
 use super::segment::PlanId;
 use crate::document::Document;
@@ -66,15 +67,22 @@ impl Candidates {
         candidates.extend(numbers.map(|number| self.plans[number as usize]));
     }
 
-    /// The plans whose first filter, which says what they ask for, the index tries on its own.
-    pub(super) fn unindexed(&self) -> Vec<PlanId> {
+    /// The forms of the filters that the index evaluates row by row, with their plans; sorted.
+    pub(super) fn row_wise(&self) -> Vec<(PlanId, Form)> {
         let Some(part) = self.filters.segments.first() else { return Vec::new() };
-        let view = part.segment.view();
-        let signatures = (0..view.signature_count()).map(|number| view.signature(number));
-        let rows = signatures.filter(|signature| signature.is_unindexed()).flat_map(|signature| signature.rows.clone());
-        let firsts =
-            rows.flat_map(|row| view.subscriptions_of(row)).filter(|one| part.segment.id(*one).ends_with(" 0"));
-        firsts.map(|number| self.plans[number as usize]).collect()
+        let (segment, view, mut constants, mut found) = (&part.segment, part.segment.view(), Vec::new(), Vec::new());
+        for signature in (0..view.signature_count()).map(|number| view.signature(number)) {
+            let Some(key) = segment.row_wise_key(&signature) else { continue };
+            for row in signature.rows.clone() {
+                view.constants(&signature, row, &mut constants);
+                for crowd in segment.crowds_of(&key, &signature, row) {
+                    let form = Form::of_row(crowd, &constants);
+                    found.extend(view.subscriptions_of(row).map(|number| (self.plans[number as usize], form)));
+                }
+            }
+        }
+        found.sort_unstable();
+        found
     }
 
     /// The filters of a plan as text.

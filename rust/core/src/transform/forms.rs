@@ -1,8 +1,9 @@
 //! Which transformations the index cannot tell apart, so that all of them are tried where one is.
 
+use super::evaluate::is_selecting;
 use super::necessary::NecessaryFilter;
 use super::plan::rest;
-use crate::xpath::ast::{Constant, Expr as Filter, Query};
+use crate::xpath::ast::ConstantRef;
 use crate::xpath::symbols::{SymbolTable, Symbols};
 use crate::xquery::ast::{Expr, Literal, Part};
 use foldhash::fast::FixedState;
@@ -14,10 +15,10 @@ fn hashed(write: impl FnOnce(&mut dyn Hasher)) -> u64 {
     hasher.finish()
 }
 
-fn write_constant(constant: &Constant, mut hasher: &mut dyn Hasher) {
+fn write_constant(constant: ConstantRef<'_>, mut hasher: &mut dyn Hasher) {
     match constant {
-        Constant::String(text) => text.hash(&mut hasher),
-        Constant::Number(number) => number.to_bits().hash(&mut hasher),
+        ConstantRef::String(text) => text.hash(&mut hasher),
+        ConstantRef::Number(number) => number.to_bits().hash(&mut hasher),
     }
 }
 
@@ -35,24 +36,18 @@ impl Form {
         Form { shared: of_shape(query), own: FixedState::default().hash_one(query) }
     }
 
-    /// That of a query whose filter the index tries on its own.
-    pub(super) fn unindexed(query: &Expr) -> Form {
-        Form { shared: of_shape(query), own: of_selection(query) }
+    /// That of a filter with these constants in a crowd of the index.
+    pub(super) fn of_row(crowd: u64, constants: &[ConstantRef<'_>]) -> Form {
+        let own = hashed(|hasher| constants.iter().for_each(|constant| write_constant(*constant, hasher)));
+        Form { shared: crowd, own }
     }
 
     /// That of a query with these filters.
     pub(super) fn filtered(query: &Expr, filters: &[NecessaryFilter], symbols: &Symbols) -> Form {
-        // Whether something fails is found out for each of its constants.
-        let failing: Vec<&Constant> = filters.iter().flat_map(constants_that_may_fail).collect();
-        let rest = rest(query).filter(has_numbers);
-        if failing.is_empty() && rest.is_none() {
-            return Form { shared: of_filters(filters, symbols), own: of_selection(query) };
+        match is_selecting(query).then(|| rest(query)).flatten().filter(has_numbers) {
+            Some(rest) => Form { shared: of_shape(query), own: FixedState::default().hash_one(&rest) },
+            None => Form { shared: of_filters(filters, symbols), own: of_selection(query) },
         }
-        let own = hashed(|mut hasher| {
-            rest.hash(&mut hasher);
-            failing.into_iter().for_each(|constant| write_constant(constant, hasher));
-        });
-        Form { shared: of_shape(query), own }
     }
 }
 
@@ -61,18 +56,6 @@ fn has_numbers(expr: &Expr) -> bool {
         Expr::Literal(literal) => !matches!(literal, Literal::String(_)),
         _ => expr.operands_ref().into_iter().any(|(operand, _)| has_numbers(operand)),
     }
-}
-
-/// The constants inside of `Fails`, if the filter has no others by which the index could find it. A single one only
-/// stands for any value of a type.
-fn constants_that_may_fail(filter: &NecessaryFilter) -> Vec<&Constant> {
-    let (query, mut cells) = (filter.query(), Vec::new());
-    if let Some(root) = (0..=query.root).find(|id| matches!(query.as_expr(*id), Some(Filter::Fails(_)))) {
-        Query { root, ..query }.extract(&mut cells);
-    }
-    let slots = cells.iter().filter_map(|cell| cell.slot());
-    let constants: Vec<&Constant> = slots.map(|slot| &filter.constants[slot as usize]).collect();
-    if constants.len() > 1 && constants.len() == filter.constants.len() { constants } else { Vec::new() }
 }
 
 /// A hash of filters with their constants.
@@ -86,7 +69,7 @@ fn of_filters(filters: &[NecessaryFilter], symbols: &Symbols) -> u64 {
                 });
                 unnamed.hash(&mut hasher);
             }
-            filter.constants.iter().for_each(|constant| write_constant(constant, hasher));
+            filter.constants.iter().for_each(|constant| write_constant(constant.as_ref(), hasher));
         }
     })
 }

@@ -58,12 +58,13 @@ impl NecessaryFilter {
 
 /// The filters of a query; `None` if it has to be tried on every document.
 pub(super) fn necessary_filters(query: &Expr, reader: Reader, symbols: &mut Symbols) -> Option<Vec<NecessaryFilter>> {
-    // Each condition that is taken as it is may add a filter; with too many, less is asked for.
-    translated(query, reader, symbols, MAX_LOWERINGS).or_else(|| translated(query, reader, symbols, 0))
+    // Each fork, and each condition that is taken as it is, may add a filter; with too many, less is asked for.
+    [(true, MAX_LOWERINGS), (false, MAX_LOWERINGS), (false, 0)].into_iter().find_map(|(may_fork, lowerings)| {
+        translated(query, Translator { lowerings, may_fork, ..Translator::new(reader, symbols) })
+    })
 }
 
-fn translated(query: &Expr, reader: Reader, symbols: &mut Symbols, lowerings: usize) -> Option<Vec<NecessaryFilter>> {
-    let mut translator = Translator { lowerings, ..Translator::new(reader, symbols) };
+fn translated<'e>(query: &'e Expr, mut translator: Translator<'e, '_>) -> Option<Vec<NecessaryFilter>> {
     if is_selecting(query) { translator.asked(query) } else { translator.items(query) }?;
     let Translator { builder, mut found, .. } = translator;
     // What the query asks for comes before what makes it fail.
@@ -173,6 +174,8 @@ struct Translator<'e, 's> {
     found: Vec<ExprId>,
     /// How many more conditions may be tried as they are.
     lowerings: usize,
+    /// Whether the branches of an `if` and the members of a sequence may get filters of their own.
+    may_fork: bool,
     reader: Reader,
     /// How many faults have been noted that hold wherever a predicate is asked, since nothing is known of it.
     rough: usize,
@@ -191,6 +194,7 @@ impl<'e, 's> Translator<'e, 's> {
             faults: Vec::new(),
             found: Vec::new(),
             lowerings: 0,
+            may_fork: false,
             reader,
             rough: 0,
             visits: 0,

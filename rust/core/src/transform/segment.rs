@@ -208,6 +208,8 @@ pub struct Segment {
     /// Filters of the plans, until all are known.
     new_filters: CandidatesBuilder,
     filters: Candidates,
+    /// The forms of the filters that are evaluated row by row, with their plans; sorted.
+    row_wise: Vec<(PlanId, Form)>,
     /// Plans that are tried on every document; ascending once all are known.
     always: Vec<PlanId>,
     /// By stream.
@@ -239,6 +241,7 @@ impl Segment {
             last: Default::default(),
             new_filters: CandidatesBuilder::default(),
             filters: Candidates::default(),
+            row_wise: Vec::new(),
             always: Vec::new(),
             selections: Vec::new(),
             failures: BTreeMap::new(),
@@ -296,20 +299,16 @@ impl Segment {
         self.warnings.get(&id).map(|warning| &**warning)
     }
 
-    /// Two hashes that are the same in every segment: a form, and a variant of it. The index cannot tell the variants of
-    /// a form apart, so a document that is tried for one is tried for all. `None` if it notifies of every document anyway.
-    pub fn linear_form(&self, id: SubscriberId) -> Option<(u64, u64)> {
-        let subscriber = self.subscriber(id);
-        let Form { shared, own } = self.plan(subscriber.plan).form;
-        (!subscriber.notify_empty).then_some((shared, own))
-    }
-
-    /// The crowds of a subscription, each with its variant: that of its [form](Self::linear_form), and then that of all
-    /// plans that are tried on every document.
+    /// The crowds of a subscription, each with its variant: that of its plan's form, those of its filters, and that of
+    /// all plans that are tried on every document. None if it notifies of every document anyway.
     pub fn crowds_of(&self, id: SubscriberId) -> impl Iterator<Item = (u64, u64)> {
-        let form = self.linear_form(id);
-        let always = form.filter(|_| self.always.binary_search(&self.subscriber(id).plan).is_ok());
-        form.into_iter().chain(always.map(|(_, variant)| (RARE_FORMS, variant)))
+        let subscriber = self.subscriber(id);
+        let (plan, form) = (subscriber.plan, self.plan(subscriber.plan).form);
+        let later = &self.row_wise[self.row_wise.partition_point(|(other, _)| *other < plan)..];
+        let of_filters = later.iter().take_while(move |(other, _)| *other == plan).map(|(_, form)| *form);
+        let always = self.always.binary_search(&plan).is_ok().then_some(Form { shared: RARE_FORMS, ..form });
+        let forms = [form].into_iter().chain(of_filters).chain(always);
+        forms.filter(move |_| !subscriber.notify_empty).map(|form| (form.shared, form.own))
     }
 
     /// Its crowds. They are found when first needed, and kept.
@@ -487,11 +486,7 @@ impl Segment {
         self.always.sort_unstable();
         self.automaton = PathAutomaton::new(&self.operators);
         self.filters = std::mem::take(&mut self.new_filters).finish();
-        for plan in self.filters.unindexed() {
-            if let Some(first) = self.plans[plan as usize].subscribers.first() {
-                self.plans[plan as usize].form = Form::unindexed(&self.subscribers[*first as usize].module().body);
-            }
-        }
+        self.row_wise = self.filters.row_wise();
     }
 }
 

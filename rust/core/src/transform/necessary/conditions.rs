@@ -40,7 +40,7 @@ impl<'e> Translator<'e, '_> {
             return need;
         }
         let faults = self.faults.split_off(before);
-        if let Some(lowered) = self.lowered(expr) {
+        if let Some(lowered) = self.lowered(expr, need.filter.is_none()) {
             self.rough = rough;
             return lowered;
         }
@@ -73,7 +73,14 @@ impl<'e> Translator<'e, '_> {
     fn translated(&mut self, expr: &'e Expr) -> Need {
         match expr {
             Expr::And(a, b) => {
-                let (a, b) = (self.condition(a), self.condition(b));
+                let (first, a) = (self.faults.len(), self.condition(a));
+                let (second, b) = (self.faults.len(), self.condition(b));
+                let (of_a, of_b) = (first..second, second..self.faults.len());
+                // An operand that is false decides, whatever the other one raises.
+                for (guard, own, others) in [(a, of_a.clone(), of_b.clone()), (b, of_b, of_a)] {
+                    let guard = guard.filter.filter(|_| guard.is_clear && own.is_empty());
+                    others.for_each(|at| self.faults[at] = self.guarded(self.faults[at], guard.as_slice()));
+                }
                 let filter = match (a.filter, b.filter) {
                     (Some(a), Some(b)) => Some(self.builder.expr(Filter::And(a, b))),
                     (one, other) => one.or(other),
@@ -109,6 +116,26 @@ impl<'e> Translator<'e, '_> {
                 _ => Need::UNKNOWN,
             },
             _ => Need::UNKNOWN,
+        }
+    }
+
+    /// A fault where some conditions hold, if the fault is that a test fails. Such a fault may have the constants of one
+    /// subscription, so the index should find it by the conditions. Other faults are shared, and stay as they are.
+    pub(super) fn guarded(&mut self, fault: ExprId, guards: &[ExprId]) -> ExprId {
+        if self.reader != Reader::Index || !self.is_failing_test(fault) {
+            return fault;
+        }
+        guards.iter().fold(fault, |fault, guard| self.builder.expr(Filter::And(*guard, fault)))
+    }
+
+    fn is_failing_test(&self, fault: ExprId) -> bool {
+        let query = self.builder.query(fault);
+        match query.expr(fault) {
+            Filter::And(_, inner) => self.is_failing_test(inner),
+            Filter::Fails(test) => {
+                matches!(query.expr(test), Filter::General(..) | Filter::Value(..) | Filter::Apply(..))
+            }
+            _ => false,
         }
     }
 
@@ -187,7 +214,14 @@ impl<'e> Translator<'e, '_> {
     fn compare(&mut self, expr: &'e Expr, op: CompareOp, literal: &Literal) -> Need {
         let (expr, constant) = (self.resolved(expr), Constant::new(literal));
         if let Expr::Call(Function::Count, arguments) = expr {
-            return self.compare_count(&arguments[0], op, &constant);
+            // A count is compared with a decimal exactly, and the decimal may have been rounded to an integer here.
+            let is_decimal = matches!(literal, Literal::Decimal(_) | Literal::Big(_));
+            return match &constant {
+                Constant::Number(number) if !(is_decimal && number.0.fract() == 0.0) => {
+                    self.compare_count(&arguments[0], op, number.0)
+                }
+                _ => Need::UNKNOWN,
+            };
         }
         if matches!(expr, Expr::Call(function, _) if self.is_text_function(*function)) {
             // Of no node a text is made that is empty.
@@ -248,10 +282,9 @@ impl<'e> Translator<'e, '_> {
         Need::exact(self.builder.expr(Filter::And(a, b)), false)
     }
 
-    fn compare_count(&mut self, expr: &'e Expr, op: CompareOp, constant: &Constant) -> Need {
-        let Constant::Number(number) = constant else { return Need::UNKNOWN };
+    fn compare_count(&mut self, expr: &'e Expr, op: CompareOp, number: f64) -> Need {
         let Some(steps) = self.steps(expr).filter(|steps| !steps.is_cut) else {
-            let needs_some = !compare_numbers(op, 0.0, number.0);
+            let needs_some = !compare_numbers(op, 0.0, number);
             return Need { filter: self.existence(expr).filter.filter(|_| needs_some), ..Need::UNKNOWN };
         };
         let Some(nodes) = self.nodes(&steps) else { return Need::UNKNOWN };
@@ -259,7 +292,7 @@ impl<'e> Translator<'e, '_> {
         if !steps.is_exact && !matches!(op, CompareOp::Greater | CompareOp::GreaterEqual) {
             return Need { filter: None, is_exact: false, is_clear: true };
         }
-        let (count, number) = (self.builder.call(Function::Count, &[nodes]), self.builder.number(number.0));
+        let (count, number) = (self.builder.call(Function::Count, &[nodes]), self.builder.number(number));
         Need::exact(self.builder.expr(Filter::Compare(op, count, number)), steps.is_exact)
     }
 

@@ -1,7 +1,8 @@
 //! Conditions that XPath 1.0 can not say, as they are: tests of a value against constants, which the index looks up.
 //!
 //! Where such a test fails depends on the value and on the type of the constants, not on the constants. So its fault is
-//! one filter for all subscriptions that test that value.
+//! one filter for all subscriptions that test that value. Any other test is a last resort: its fault is that the test
+//! itself fails, which the index has to find out for the constants of each subscription.
 
 use super::conditions::Need;
 use super::{MAX_CELLS, Reader, Scope, Translator};
@@ -44,12 +45,14 @@ const ONE_STRING: Constants = Constants { kind: AtomicType::String, is_single: t
 type Binders = Vec<(Binder, Slot, ExprId)>;
 
 impl<'e> Translator<'e, '_> {
-    /// What a test against constants asks for; notes where it fails. `None` for any other condition.
-    pub(super) fn lowered(&mut self, condition: &Expr) -> Option<Need> {
+    /// What a test against constants asks for; notes where it fails. `None` for any other condition, unless `any_test`
+    /// will do.
+    pub(super) fn lowered(&mut self, condition: &Expr, any_test: bool) -> Option<Need> {
         if self.scope == Scope::Predicate && !is_condition(condition) {
             return None;
         }
-        let test = self.attempt(|this| this.lower(condition).filter(|test| this.note_faults(*test).is_some()))?;
+        let test =
+            self.attempt(|this| this.lower(condition).filter(|test| this.note_test(*test, any_test).is_some()))?;
         Some(Need::exact(test, true))
     }
 
@@ -75,11 +78,11 @@ impl<'e> Translator<'e, '_> {
 
     /// What a test against constants asks of the whole document: that it holds for some tuple of `for` and `let` clauses.
     /// This is for tests that are about several variables, or about one that is not bound to the nodes of a path.
-    pub(super) fn looped(&mut self, clauses: &[&Clause], condition: &Expr) -> Option<Need> {
+    pub(super) fn looped(&mut self, clauses: &[&Clause], condition: &Expr, any_test: bool) -> Option<Need> {
         let filter = self.attempt(|this| {
             let (binders, test) = this.lower_loops(clauses, condition)?;
             let before = this.faults.len();
-            this.note_faults(test)?;
+            this.note_test(test, any_test)?;
             // The other faults mention no variable.
             for at in before..this.faults.len() {
                 if let Filter::Fails(value) = this.query().expr(this.faults[at]) {
@@ -207,6 +210,18 @@ impl<'e> Translator<'e, '_> {
         self.builder.query(0)
     }
 
+    /// Notes where a test against constants fails, or with `any_test` another comparison or boolean function.
+    fn note_test(&mut self, test: ExprId, any_test: bool) -> Option<()> {
+        self.note_faults(test).or_else(|| {
+            let expr = self.query().expr(test);
+            let is_test = match expr {
+                Filter::Apply(function, _) => function.returns() == Returns::Boolean,
+                _ => matches!(expr, Filter::General(..) | Filter::Value(..)),
+            };
+            (any_test && is_test && self.reader == Reader::Index).then(|| self.note_failure(expr))
+        })
+    }
+
     /// Notes where a test fails; `None` if it is none against constants.
     fn note_faults(&mut self, test: ExprId) -> Option<()> {
         match self.query().expr(test) {
@@ -219,6 +234,7 @@ impl<'e> Translator<'e, '_> {
             }
             Filter::Apply(
                 function @ (Function::Contains
+                | Function::ContainsToken
                 | Function::ContainsWords
                 | Function::EndsWith
                 | Function::Matches
@@ -227,15 +243,15 @@ impl<'e> Translator<'e, '_> {
             ) => {
                 let arguments: Vec<ExprId> = self.query().list(arguments).collect();
                 let (text, sought) = arguments.split_first()?;
+                let takes_many = matches!(function, Function::ContainsToken | Function::ContainsWords);
                 if function == Function::Matches {
                     let flags = sought.get(1).map_or(Some(""), |flags| self.literal(*flags))?;
                     regex::check(self.literal(sought[0])?, flags).ok()?;
                 } else if self.constants(sought[0]) != Some(ONE_STRING) {
                     // `contains(' a b ', concat(' ', code, ' '))` asks whether a text is among some.
-                    let is_list = function != Function::ContainsWords && self.constants(*text)? == ONE_STRING;
+                    let is_list = !takes_many && self.constants(*text)? == ONE_STRING;
                     return (is_list && self.note_texts(sought[0], false)).then_some(());
                 }
-                let takes_many = function == Function::ContainsWords;
                 if !self.note_texts(*text, takes_many) {
                     let nothing = self.builder.string("");
                     let arguments = self.builder.list(&[*text, nothing]);
@@ -258,7 +274,12 @@ impl<'e> Translator<'e, '_> {
         let any = self.any_of(constants.kind)?;
         // Some durations are equal or not, but have no order.
         let op = if matches!(op, CompareOp::Equal | CompareOp::NotEqual) { CompareOp::Equal } else { CompareOp::Less };
-        if is_general {
+        if is_general && self.reader == Reader::Index {
+            // As below, but columns can evaluate a loop over computed numbers. No other cells bind the variable 0.
+            let item = self.builder.expr(Filter::Variable(0));
+            let comparison = self.builder.expr(Filter::General(op, item, any));
+            self.note_failure(Filter::Bind(Binder::For, 0, value, comparison));
+        } else if is_general {
             // Item by item: one that compares so would hide the errors of the others.
             let item = self.builder.expr(Filter::ContextItem);
             let comparison = self.builder.expr(Filter::General(op, item, any));

@@ -132,9 +132,9 @@ impl<'e> Translator<'e, '_> {
         Some(nodes)
     }
 
-    /// A function of a double that gives nothing for nothing.
+    /// A function of a double that gives nothing for nothing, and zero for zero.
     fn of_double(&mut self, operand: &'e Expr, make: impl FnOnce(&mut Self, ExprId) -> ExprId) -> Option<Number> {
-        let operand = self.operand(operand).filter(|operand| operand.kind == Kind::Double)?;
+        let operand = self.operand(operand).filter(|operand| matches!(operand.kind, Kind::Double | Kind::Sum))?;
         Some(Number { id: make(self, operand.id), ..operand })
     }
 
@@ -201,23 +201,27 @@ impl<'e> Translator<'e, '_> {
             (Kind::Sum, _) | (_, Kind::Sum) if op == ArithmeticOp::Multiply => Kind::Sum,
             (Kind::Sum, Kind::Constant { value, .. }) if op == ArithmeticOp::Divide && value != 0.0 => Kind::Sum,
             // An empty sum would make this arithmetic of decimals.
-            (Kind::Sum, _) => self.double_unless_zero(a),
-            (_, Kind::Sum) => self.double_unless_zero(b),
+            (Kind::Sum, _) => self.double_unless_zero(a)?,
+            (_, Kind::Sum) => self.double_unless_zero(b)?,
             (a, b) if adds && is_small(a) && is_small(b) => Kind::Count,
             _ => return None,
         };
         if op == ArithmeticOp::Divide && b.has_sum {
-            self.double_unless_zero(b);
+            self.double_unless_zero(b)?;
         }
         let id = self.builder.expr(Filter::Arithmetic(own, a.id, b.id));
         Some(Number { id, kind, may_be_empty: a.may_be_empty || b.may_be_empty, has_sum: a.has_sum || b.has_sum })
     }
 
-    /// Notes as a fault that a number is zero, and so leaves those documents to the query.
-    fn double_unless_zero(&mut self, number: Number) -> Kind {
+    /// Notes as a fault that a number is zero, and so leaves those documents to the query. The index rather gets the
+    /// arithmetic as it is, since the sum of what a subscriber selects is empty in most documents.
+    fn double_unless_zero(&mut self, number: Number) -> Option<Kind> {
+        if self.reader == Reader::Index {
+            return None;
+        }
         let zero = self.builder.number(0.0);
         let fault = self.builder.expr(Filter::Compare(CompareOp::Equal, number.id, zero));
         self.faults.push(fault);
-        Kind::Double
+        Some(Kind::Double)
     }
 }

@@ -199,8 +199,11 @@ impl<'e> Translator<'e, '_> {
         let is_position = scope == Scope::Predicate && matches!(condition, Expr::Variable(_) | Expr::If(..));
         let (need, faults) =
             self.within(scope, |this| if is_position { Need::UNKNOWN } else { this.condition(condition) });
-        steps.last().predicates.extend(need.filter);
-        steps.last().faults.extend(faults);
+        let step = steps.last();
+        let is_condition = |id: &ExprId| !self.builder.query(*id).facts(*id).is_positional();
+        let earlier: Vec<ExprId> = step.predicates.iter().copied().filter(is_condition).collect();
+        step.faults.extend(faults.into_iter().map(|fault| self.guarded(fault, &earlier)));
+        step.predicates.extend(need.filter);
         if !need.is_clear && !is_safe(condition) {
             steps.last().faults.push(NONE);
             self.rough += 1;

@@ -2,6 +2,7 @@
 //!
 //! A query is read in *stages*, from the outside in: the clauses of a FLWOR expression, the condition of an `if`, the path
 //! that is returned. A stage fails whatever later stages ask, so its faults become filters before the next one is read.
+//! Where the branches of an `if` or the members of a sequence ask for different things, reading *forks*.
 
 use super::conditions::Need;
 use super::steps::{Start, Steps};
@@ -11,7 +12,7 @@ use crate::xpath::ast::{Expr as Filter, ExprId, PathStart};
 use crate::xquery::ast::{Clause, Expr, Flwor, Function, OrderKey, Slot, Step};
 
 /// What is asked of the document, or of the nodes of a variable.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Asked {
     /// Conditions that hold or fail.
     conditions: Vec<ExprId>,
@@ -22,6 +23,7 @@ struct Asked {
 }
 
 /// Nodes that have to be there.
+#[derive(Clone)]
 struct Binding {
     /// The variable that is bound to them.
     slot: Option<Slot>,
@@ -32,7 +34,7 @@ struct Binding {
 }
 
 /// What the stages so far ask for.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Tuples<'e> {
     bindings: Vec<Binding>,
     document: Asked,
@@ -84,11 +86,10 @@ fn has_predicates(expr: &Expr) -> bool {
 impl<'e> Translator<'e, '_> {
     /// Adds the filters of an expression: where it gives an item or fails, one of them holds.
     pub(super) fn items(&mut self, expr: &'e Expr) -> Option<()> {
-        self.deeper(|this| this.stages(expr))
+        self.deeper(|this| this.stages(expr, Tuples::default()))
     }
 
-    fn stages(&mut self, mut expr: &'e Expr) -> Option<()> {
-        let mut tuples = Tuples::default();
+    fn stages(&mut self, mut expr: &'e Expr, mut tuples: Tuples<'e>) -> Option<()> {
         loop {
             let next = match self.source(expr) {
                 Expr::Flwor(flwor) => self.clauses(flwor, &mut tuples),
@@ -97,8 +98,18 @@ impl<'e> Translator<'e, '_> {
                     let is_clear = self.ask_all(condition, is_denied, &mut tuples);
                     if is_clear { Next::Result(if is_denied { no } else { yes }) } else { Next::End }
                 }
+                Expr::If(condition, yes, no) if self.may_fork && (self.asks_more(yes) || self.asks_more(no)) => {
+                    return self
+                        .branch(condition, false, yes, &tuples)
+                        .and_then(|()| self.branch(condition, true, no, &tuples));
+                }
                 Expr::Sequence(members) if tuples.asks_nothing() => {
                     return members.iter().try_for_each(|member| self.items(member));
+                }
+                Expr::Sequence(members) if self.may_fork && members.iter().all(|member| self.asks_more(member)) => {
+                    return members
+                        .iter()
+                        .try_for_each(|member| self.deeper(|this| this.stages(member, tuples.clone())));
                 }
                 Expr::Combine(_, a, b) if tuples.asks_nothing() => return self.items(a).and_then(|()| self.items(b)),
                 nodes if tuples.asks_nothing() || has_predicates(nodes) => {
@@ -118,9 +129,32 @@ impl<'e> Translator<'e, '_> {
                 Next::Instead(other) => return self.items(other),
             }
         }
-        let filter = self.pattern(&tuples, None)?;
+        self.add_filter(&tuples)
+    }
+
+    /// Adds the filter of all that is asked for.
+    fn add_filter(&mut self, tuples: &Tuples<'e>) -> Option<()> {
+        let filter = self.pattern(tuples, None)?;
         self.found.push(filter);
         Some(())
+    }
+
+    /// Adds the filters of one branch of an `if`.
+    fn branch(&mut self, condition: &'e Expr, is_denied: bool, result: &'e Expr, outer: &Tuples<'e>) -> Option<()> {
+        let mut tuples = outer.clone();
+        let is_clear = self.ask_all(condition, is_denied, &mut tuples);
+        self.add_faults(&mut tuples)?;
+        if is_clear { self.deeper(|this| this.stages(result, tuples)) } else { self.add_filter(&tuples) }
+    }
+
+    /// Whether a result has conditions of its own.
+    fn asks_more(&mut self, result: &'e Expr) -> bool {
+        match self.source(result) {
+            Expr::Sequence(members) => {
+                self.deeper(|this| members.iter().all(|member| this.asks_more(member)).then_some(())).is_some()
+            }
+            source => matches!(source, Expr::Flwor(_) | Expr::If(..)) || has_predicates(source),
+        }
     }
 
     /// An expression that gives an item or fails wherever this one does.
@@ -161,9 +195,7 @@ impl<'e> Translator<'e, '_> {
                 }
                 Clause::Where(condition) => self.ask_all(condition, false, tuples),
                 Clause::OrderBy(keys) => {
-                    let result = self.source(&flwor.result);
-                    (matches!(result, Expr::Flwor(_) | Expr::If(..)) || has_predicates(result))
-                        && keys.iter().all(|key| self.order_by(key, tuples))
+                    self.asks_more(&flwor.result) && keys.iter().all(|key| self.order_by(key, tuples))
                 }
             };
             if !is_clear {
@@ -246,7 +278,8 @@ impl<'e> Translator<'e, '_> {
         let is_rough = self.rough > rough;
         if (is_rough || !need.is_clear)
             && !is_denied
-            && let (Some(looped), own) = self.within(Scope::Document, |this| this.looped(&tuples.clauses, condition))
+            && let (Some(looped), own) =
+                self.within(Scope::Document, |this| this.looped(&tuples.clauses, condition, need.filter.is_none()))
         {
             (need, faults, place) = (looped, own, None);
         } else if is_rough && place.is_none() && !tuples.asks_nothing() {

@@ -1,0 +1,78 @@
+"""Registration warns of the transformations and joins that cost a document one evaluation each, and of no others."""
+
+import warnings
+
+import pytest
+
+from sardonyx import Broker, _core
+
+COUNT = 130
+DOCUMENT = "<o><t>5</t><k>k</k>" + "<l c='a'><p>2</p><q>3</q><s>x y</s></l>" * 8 + "</o>"
+PARTNER = " FOLLOWED BY{{a = b, 1 h}} /ship[k->b]"
+
+CHEAP_TRANSFORMATIONS = [
+    "for $l in /o/l let $v := $l/p * $l/q where $v > 9{n} order by $v descending return <b>{{$l/s, $v}}</b>",
+    "subsequence(for $l in /o/l where $l/p > 9{n} order by xs:decimal($l/p) return $l, 1, 3)",
+    "for $c in distinct-values(//@c) let $g := //l[@c = $c] where count($g) > 9{n} order by $c return $c",
+    "for $c in distinct-values(//@c) let $g := //l[@c = $c][q > 0.{n}] where sum($g/p) > 99{n} return $c",
+    "let $own := /o/l[@c = 'c{n}'] where sum($own/p) div sum(/o/l/p) > 0.5{n} return <share/>",
+    "let $spent := sum(/o/l[@c = 'c{n}']/p) where 9{n} - $spent < 10 return $spent",
+    "let $spent := sum(/o/l[@c = 'c{n}']/p) where round($spent * 1.{n}) > 9{n} return $spent",
+    "for $l in /o/l[@c = 'c{n}'][substring-after(s, 'w{n}') = p] return $l",
+    "let $t := sum(for $l in /o/l where $l/q > 0.{n} return $l/p * $l/q) where $t > 99{n} return $t",
+    "for $l in /o/l where xs:decimal($l/p) * 1.{n} > 9{n} return $l",
+    "for $l in /o/l where xs:decimal($l/p) > xs:decimal($l/q) * 1.{n} return $l",
+    "for $l in /o/l where not($l/p >= 0.{n} and $l/p <= 9{n}) return $l",
+    "for $l in /o/l where contains-token($l/s, 'w{n}') return $l",
+    "for $l in /o/l return if ($l/p > 9{n}) then <a/> else if ($l/q > 8{n}) then <b/> else ()",
+    "for $o in /o return ($o/l[p > 9{n}], $o/l[q > 8{n}])",
+]
+LINEAR = [
+    ("xquery", "<n>{{count(/o/l[s = 'k{n}'])}}</n>"),
+    ("xquery", "for $l in /o/l where $l/@c = 'a' and substring-after($l/s, 'w{n}') = $l/p return $l"),
+    ("xquery", "for $l at $i in /o/l where $i = 9{n} return $l"),
+    ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
+    ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),
+    ("xscl", "/o[t > 0.{n} or l/p > 0.{n}][k->a]" + PARTNER),
+    ("xscl", "/o[l[p > 0.{n} and q > 0.{n}]][k->a]" + PARTNER),
+    ("xscl", "/o[count(l[p > 0.{n}]) > 3][k->a]" + PARTNER),
+    ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
+    ("xscl", "//l[substring-after(s, 'w{n}') = @c][s->a]" + PARTNER),
+]
+SHARED_JOINS = [
+    "/o[t > 0.{n}][k->a]" + PARTNER,
+    "/o[t > 0.{n}][.//s->a]" + PARTNER,
+    "/o[k = 'k{n}'][t > 0.{n}][l[s != 'z{n}']/s->a]" + PARTNER,
+    "/o[k != 'z'][not(l/p > 9{n})][k->a]" + PARTNER,
+]
+
+
+def rows(form: str, language: str) -> list[tuple[str, str, str]]:
+    return [(str(n), form.format(n=f"{n:03}"), language) for n in range(COUNT)]
+
+
+@pytest.mark.parametrize("form", CHEAP_TRANSFORMATIONS)
+def test_plans_behind_filters_are_not_tried(form: str) -> None:
+    broker = Broker()
+    report = broker.register_many(rows(form, "xquery"))
+    assert (report.refused, report.warnings) == ((), ())
+    assert broker.index.profile_transformations([_core.Document.parse(DOCUMENT.encode())], "text", 1)["candidates"] == 0
+
+
+@pytest.mark.parametrize("form", SHARED_JOINS)
+def test_joins_that_share_their_search_are_not_reported(form: str) -> None:
+    broker = Broker()
+    assert not broker.register_many(rows(form, "xscl")).warnings
+    broker.publish(DOCUMENT)
+    assert broker.stats()["join_state_units"] <= 1
+
+
+@pytest.mark.parametrize(("language", "form"), LINEAR)
+def test_what_stays_linear_is_reported_once(language: str, form: str) -> None:
+    (warning,) = Broker().register_many(rows(form, language)).warnings
+    assert "one by one" in warning
+    broker = Broker()
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        for name, query, _ in rows(form, language):
+            broker.register(name, query, language=language)
+    assert ["one by one" in str(each.message) for each in caught] == [True]
