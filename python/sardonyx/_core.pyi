@@ -620,8 +620,13 @@ class JoinState:
         """Stage 1 as the tables of the literature: `bindings` (document, definition, parent, node; parent -1: a root)
         and `values` (document, node, operand, value).
         """
-    def hear(self, index: Index, table: Any, together: bool = True, arrival_us: int | None = None) -> dict[str, Any]:
-        """Stage 2 alone: `publish` of what `witnesses` gave with the same index, all of it arriving at once."""
+    def hear(
+        self, index: Index, table: Any, together: bool = True, arrival_us: int | None = None, as_written: bool = False
+    ) -> dict[str, Any]:
+        """Stage 2 alone: `publish` of what `witnesses` gave with the same index, all of it arriving at once.
+
+        `as_written` is for the witnesses of releases up to 0.2.0, which kept thresholds in the paths of blocks.
+        """
     def save(self, index: Index) -> bytes:
         """The state as bytes, and what it means."""
     def restore(self, index: Index, saved: bytes) -> tuple[list[str], list[str]]:

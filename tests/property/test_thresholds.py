@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
+from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Limits, Subscription
 from tests.property.profiles import PAIRS, SEED
 from tests.property.test_transformation_populations import answers
 from tests.support.drivers import engine
@@ -113,3 +113,26 @@ def test_transformations_agree_with_the_naive_strategy(seed: int) -> None:
     assert not [(rows[int(key)]["query"], payloads[number], *answer) for number, key, *answer in wrong][:3]
     kinds = Counter(kind for *_, kind in wanted)
     assert min(kinds[None], kinds["dynamic_error"]) > 200
+
+
+def test_a_join_that_is_gone_no_longer_costs_those_with_tighter_thresholds() -> None:
+    broker = Broker(BrokerSettings(limits=Limits(cost_limit=100_000)))
+    query = "/order/line->l[p > {}][sku->a] JOIN{{a = b, 1 h}} /ship[sku->b]"
+    broker.register_many((f"s{limit}", query.format(limit), "xscl") for limit in (0, 10, 20))
+    order = "<order>" + "<line><p>1</p><sku>A</sku></line>" * 1000 + "<line><p>15</p><sku>B</sku></line></order>"
+    assert "s0" in {letter.subscription_id for letter in broker.publish(Document("first", order)).dead_letters}
+    broker.unregister("s0")
+    assert not broker.publish(Document("second", order)).dead_letters
+    told = broker.publish(Document("ship", "<ship><sku>B</sku></ship>"))
+    assert [(one.subscription_id, one.documents) for one in told] == [("s10", ("second", "ship"))]
+
+
+def test_the_thresholds_are_arranged_once_for_documents_that_come_and_go() -> None:
+    broker = Broker()
+    query = "/order[total > {}][k->a] FOLLOWED BY{{a = b, 1 h}} /ship[k->b]"
+    broker.register_many((f"s{n}", query.format(n), "xscl") for n in range(100))
+    texts = ["<order><total>0.5</total><k>1</k></order>", "<ship><k>1</k></ship>"]
+    times = [thresholds.START + timedelta(days=day, seconds=second) for day in range(5) for second in (0, 1)]
+    told = broker.publish_many([Document(f"d{n}", texts[n % 2], timestamp=time) for n, time in enumerate(times)])
+    assert [one.subscription_id for one in told] == ["s0"] * 5
+    assert broker.stats()["join_decision_misses"] == 1

@@ -26,7 +26,6 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::index::bytes::Read;
-use sardonyx_core::join::Population;
 use sardonyx_core::join::budget::Excess;
 use sardonyx_core::join::publish::{Message, Outcome, Reason, Refusal, Wanted};
 use sardonyx_core::join::results::hexadecimal;
@@ -34,6 +33,7 @@ use sardonyx_core::join::saved::{encode_witnesses, message};
 use sardonyx_core::join::session::{Given, How, Session, Unreadable};
 use sardonyx_core::join::state::Settings;
 use sardonyx_core::join::time::Clocks;
+use sardonyx_core::join::{Population, Upgrade};
 use sardonyx_core::subscriptions;
 use sardonyx_core::xpath::alternatives::IGNORING;
 use std::borrow::Cow;
@@ -309,8 +309,9 @@ impl JoinState {
         table_dict(py, ["bindings", "values"], found)
     }
 
-    /// Stage 2 alone: joins documents that were taken apart by `witnesses` with the same index.
-    #[pyo3(signature = (index, table, together=true, arrival_us=None))]
+    /// Stage 2 alone: joins documents that were taken apart by `witnesses` with the same index, or with
+    /// `as_written` by a release that kept thresholds in the paths of blocks.
+    #[pyo3(signature = (index, table, together=true, arrival_us=None, as_written=false))]
     fn hear<'py>(
         &self,
         py: Python<'py>,
@@ -318,14 +319,23 @@ impl JoinState {
         table: Batches,
         together: bool,
         arrival_us: Option<i64>,
+        as_written: bool,
     ) -> PyResult<Bound<'py, PyDict>> {
         let Batches(batches) = table;
         let rows = batches.iter().map(WitnessRows::new).collect::<PyResult<Vec<_>>>()?;
         let (tables, repetitions) = work(py, || {
             let joins = index.subscriptions().joins();
             let population = joins.snapshot();
-            let messages = rows.iter().flat_map(|rows| rows.messages(&population, arrival_us.unwrap_or(i64::MAX)));
-            let messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
+            let upgrade = if as_written { Upgrade::new(&population) } else { None };
+            let numbering = upgrade.as_ref().map_or(&*population, Upgrade::written);
+            let messages = rows.iter().flat_map(|rows| rows.messages(numbering, arrival_us.unwrap_or(i64::MAX)));
+            let mut messages = messages.collect::<Read<Vec<_>>>().map_err(malformed)?;
+            if let Some(upgrade) = &upgrade {
+                for message in &mut messages {
+                    message.witnesses = upgrade.witnesses(&population, &message.witnesses);
+                    message.version = population.version();
+                }
+            }
             let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
             outcome_tables(self.session.join(joins, messages, how), ErrorTable::default())
         })?;

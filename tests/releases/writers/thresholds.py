@@ -2,7 +2,8 @@
 
 Releases up to 0.2.0 keep a tuple for each threshold, under a name that holds it. `SCENARIO` is a JSON file with
 `queries` and `documents`, made by `tests.support.generators.thresholds`. Run this from the root of the release's
-checkout, whose driver of hash buckets it uses. The state of a broker and that of the buckets go into `run.tar.xz`.
+checkout, whose stand-ins for Spark it uses. The state of a broker, that of the buckets, and the checkpoint of joins on
+the driver go into `run.tar.xz`.
 """
 
 import json
@@ -14,12 +15,17 @@ import tempfile
 from datetime import datetime, timedelta
 from pathlib import Path
 
+import pyarrow as pa
+import pytest
+
 from sardonyx import Broker, BrokerSettings, Document, JoinSettings, Subscription
 
 SETTINGS = JoinSettings(lateness=timedelta(seconds=3))
 BUCKETS = 5
 BEFORE = 8
 """So many documents are published before the states are saved."""
+BATCH = 2
+"""The documents of a batch on the driver, whose checkpoint gets a state before every other batch."""
 
 
 def scenario(path: Path) -> tuple[list[Subscription], list[Document]]:
@@ -29,9 +35,21 @@ def scenario(path: Path) -> tuple[list[Subscription], list[Document]]:
     return [Subscription(f"s{at}", query, "xscl") for at, query in enumerate(given["queries"])], documents
 
 
+def record_batch(documents: list[Document]) -> pa.RecordBatch:
+    """Documents as a micro-batch has them."""
+    columns = {
+        "document_id": pa.array([document.document_id for document in documents]),
+        "payload": pa.array([document.payload for document in documents]),
+        "stream": pa.nulls(len(documents), pa.string()),
+        "timestamp": pa.array([document.timestamp for document in documents], pa.timestamp("us", tz="UTC")),
+    }
+    return pa.record_batch(columns)
+
+
 def main(path: Path, target: Path) -> None:
     """Write the fixture into a new folder."""
     sys.path.insert(0, ".")
+    from tests.spark.join_support import Driver
     from tests.support.drivers.join_buckets import Cluster
 
     subscriptions, documents = scenario(path)
@@ -46,6 +64,12 @@ def main(path: Path, target: Path) -> None:
     cluster.publish(documents[:BEFORE])
     stores = {label: dict(store) for label, store in cluster.stores.items()}
     (folder / "stores.pickle").write_bytes(pickle.dumps((cluster.saved, stores)))
+    driver = Driver(folder / "driver", SETTINGS, pytest.MonkeyPatch(), snapshot_batches=2)
+    driver.publish(broker)
+    for number in range(BEFORE // BATCH):
+        driver.batch(number, record_batch(documents[number * BATCH :][:BATCH]))
+    # It names the checkpoint by its path, and is written again.
+    shutil.rmtree(driver.store / "users")
     target.mkdir(parents=True)
     with tarfile.open(target / "run.tar.xz", "w:xz") as archive:
         archive.add(folder, ".")

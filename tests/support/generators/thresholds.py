@@ -83,8 +83,9 @@ def joins(random: Random, count: int) -> list[tuple[str, str]]:
         return random.choice(["", "", "SELECT <r>{string($a)}</r> FROM "]) + text
 
     forms = [form() for _ in range(1 + count // 40)]
+    limits = [*NUMBERS, *NUMBERS, "9" * 400, "-" + "9" * 400]
     queries = [
-        _filled(random, random.choice(forms), n=lambda: random.choice(NUMBERS), w=lambda: f"{random.randint(1, 6)} s")
+        _filled(random, random.choice(forms), n=lambda: random.choice(limits), w=lambda: f"{random.randint(1, 6)} s")
         for _ in range(count)
     ]
     return [(one.replace("«", "").replace("»", ""), one.replace("«", "boolean(").replace("»", ")")) for one in queries]
@@ -100,7 +101,8 @@ _VALUES = [
 ]  # fmt: skip
 _CONDITIONS = [
     *["{value} {op} {n}"] * 8, "{value} {op} {value}", "{n} {op} {value}", "{value} {eq} {n}", "not({condition})",
-    "{condition} and {condition}", "({condition} or {condition})", "$l/sku {op} 'B'", "$l/@cat = 'c1'", "$l/p[. {op} {n}]",
+    "{condition} and {condition}", "({condition} or {condition})", "$l/sku {op} 'B'", "$l/@cat = 'c1'",
+    "$l/p[. {op} {n}]",
     "(every $x in $l/p satisfies $x {op} {n})", "(some $x in data($l/q) satisfies $x * 2 {op} {n})", "data($l/p)",
     "(if ({condition}) then {condition} else {condition})", "contains(' A C ', concat(' ', $l/sku, ' '))",
     "xs:date($l/due) {op} xs:date('2026-05-03')", "not(contains($l/p, '3'))", "empty($l/q[. {op} {n}])",

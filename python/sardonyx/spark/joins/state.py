@@ -50,6 +50,8 @@ _WITNESSES = pa.schema(
 )
 _METADATA = b"sardonyx"
 _HASH_BYTES = 16
+_NUMBERING = 2
+"""How a logged batch numbers pattern nodes. Releases up to 0.2.0 name none, and have a node for each threshold."""
 
 
 def witness_table(rows: pa.Table) -> pa.Table:
@@ -78,9 +80,9 @@ class JoinEngine:
             raise GenerationError(f"{generation.path} holds a different index than generation {generation.number} did")
         self._state = _core.JoinState(cost_limit=limits.cost_limit, **settings)
 
-    def join(self, witnesses: pa.Table, arrival_us: int | None) -> dict[str, Any]:
-        """What documents join with, all of them as one batch that arrived then; see `_core.JoinState.publish`."""
-        said: dict[str, Any] = self._state.hear(self.index, witnesses, together=True, arrival_us=arrival_us)
+    def join(self, witnesses: pa.Table, arrival_us: int | None, *, as_written: bool = False) -> dict[str, Any]:
+        """What documents join with, all of them as one batch that arrived then; see `_core.JoinState.hear`."""
+        said: dict[str, Any] = self._state.hear(self.index, witnesses, arrival_us=arrival_us, as_written=as_written)
         return said
 
     def save(self) -> bytes:
@@ -113,6 +115,7 @@ class _Written:
     settings: dict[str, Any]
     arrival_us: int | None
     witnesses: pa.Table
+    as_written: bool = False
 
 
 class DurableJoins:
@@ -145,7 +148,7 @@ class DurableJoins:
         self._engine = None
         written = self._written(batch_id, generation, arrival_us, witness_table(rows))
         engine = engine.moved(generation, written.settings)
-        said = engine.join(written.witnesses, written.arrival_us)
+        said = engine.join(written.witnesses, written.arrival_us, as_written=written.as_written)
         self._engine, self._next = engine, batch_id + 1
         return engine, written.witnesses, said | {"arrival_us": written.arrival_us}
 
@@ -188,7 +191,7 @@ class DurableJoins:
                 if engine is None
                 else engine.moved(used, written.settings)
             )
-            engine.join(written.witnesses, written.arrival_us)
+            engine.join(written.witnesses, written.arrival_us, as_written=written.as_written)
         return self._restored(start, generation, self._settings) if engine is None else engine
 
     def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
@@ -223,6 +226,7 @@ class DurableJoins:
             "content_hash": generation.content_hash,
             "settings": self._settings,
             "arrival_us": arrival_us,
+            "numbering": _NUMBERING,
         }
         schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
         out = pa.BufferOutputStream()
@@ -246,7 +250,7 @@ class DurableJoins:
             raise self._unusable(self._folder / name, "the file is damaged: its hash does not match its content")
         table = pa.ipc.open_stream(data).read_all()
         about = json.loads(table.schema.metadata[_METADATA])
-        return _Written(about["content_hash"], about["settings"], about["arrival_us"], table)
+        return _Written(about["content_hash"], about["settings"], about["arrival_us"], table, "numbering" not in about)
 
     def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(
@@ -265,7 +269,7 @@ def _read_unhashed(content: bytes) -> _Written:
     # Its witnesses lack the list that now comes first; eight zero bytes encode an empty one.
     encoded = [bytes(8) + old if old else old for old in table["witnesses"].to_pylist()]
     table = table.drop_columns("witnesses").append_column("witnesses", pa.array(encoded, pa.large_binary()))
-    return _Written(about["content_hash"], JoinSettings().for_core() | about["settings"], None, table)
+    return _Written(about["content_hash"], JoinSettings().for_core() | about["settings"], None, table, as_written=True)
 
 
 def _hash(data: bytes) -> bytes:

@@ -44,8 +44,6 @@ pub(super) struct Tuple {
     pub(super) known: Known,
     /// The measures that its thresholds read, and their bounds.
     bounds: Vec<(OperandId, i64)>,
-    /// The definitions that have thresholds from the root's path down to their own, with the bounds of these.
-    pub(super) ways: Vec<(DefinitionId, Vec<i64>)>,
 }
 
 impl Tuple {
@@ -97,7 +95,6 @@ impl<'q> Blocks<'q> {
         let mut definitions: Vec<DefinitionId> = Vec::with_capacity(reduced.nodes.len());
         let mut keys: Vec<DefinitionKey> = Vec::with_capacity(reduced.nodes.len());
         let mut bounds = Vec::new();
-        let mut ways: Vec<(DefinitionId, Vec<i64>)> = Vec::with_capacity(reduced.nodes.len());
         for (node, ((path, own), from_root)) in reduced.nodes.iter().zip(interned) {
             let parent = node.parent.map(|parent| definitions[usize::from(parent)]);
             let mut key = DefinitionKey { parent, source, path, copy: 0 };
@@ -110,12 +107,9 @@ impl<'q> Blocks<'q> {
                 held.operands.push(measure);
                 bounds.push((measure, *bound));
             }
-            let above = node.parent.map_or(&[][..], |parent| &ways[usize::from(parent)].1);
-            ways.push((definition, [above, &own].concat()));
             definitions.push(definition);
             keys.push(key);
         }
-        ways.retain(|(_, bounds)| !bounds.is_empty());
         held.definitions.extend(&definitions);
         let known = (0_u16..)
             .zip(&reduced.places)
@@ -123,7 +117,7 @@ impl<'q> Blocks<'q> {
                 Some((NodeAt { block: number as u16, node }, definitions[usize::from((*place)?)]))
             })
             .collect();
-        Ok(Tuple { source, known, bounds, ways })
+        Ok(Tuple { source, known, bounds })
     }
 
     /// The nodes left of operator `number + 1` that are looked at later: what step `number` has to give out.
@@ -165,7 +159,7 @@ pub(super) fn found(query: u32, given: &[NodeAt], parts: &mut Parts, held: &mut 
         held.definitions.push(definition);
         known.insert(*at, definition);
     }
-    Tuple { source, known, bounds: Vec::new(), ways: Vec::new() }
+    Tuple { source, known, bounds: Vec::new() }
 }
 
 /// The operand of a definition; of what a query found, also those of the nodes that it was found with.

@@ -2,11 +2,12 @@
 //!
 //! A *source* is the root of a pattern on a stream; a document has one *tuple* for each node that it selects. A
 //! *definition* is a pattern node below it, a path from its parent's node. An *operand* is a definition's value under a
-//! function or its measure for a threshold, and an *edge* is an equality of two operands, one left and one right of an operator. Queries share all of
-//! these, so a document is taken apart once for all of them.
+//! function or its measure for a threshold, and an *edge* is an equality of two operands, one left and one right of an
+//! operator. Queries share all of these, so a document is taken apart once for all of them.
 
 use super::bounds::BoundIndex;
 use super::paths::PathId;
+use super::query::Way;
 use super::shared::{SharedMap, SharedSlab};
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
@@ -110,8 +111,8 @@ pub struct Definition {
     pub from_root: Option<PathId>,
     /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
     pub is_listed: bool,
-    /// The smallest bound that any of its queries has had, for each threshold from the root's path down to its own.
-    pub loosest: Vec<i64>,
+    /// The smallest bound that any of its queries has, for each threshold from the root's path down to its own.
+    pub(super) loosest: Way,
     /// Its place among the definitions of its source.
     place: u32,
     users: u32,
@@ -215,25 +216,13 @@ impl Parts {
             operands: Vec::new(),
             from_root,
             is_listed: false,
-            loosest: Vec::new(),
+            loosest: Way::new(),
             place,
             users: 1,
         });
         self.sources[key.source].definitions.push(id);
         self.definition_ids.insert_mut(key, id);
         id
-    }
-
-    /// Lowers the loosest bounds of a definition to these. Gives whether its filter is outdated by that.
-    pub fn loosen(&mut self, id: DefinitionId, bounds: &[i64]) -> bool {
-        let loosest = &self.definitions[id].loosest;
-        if loosest.len() == bounds.len() && loosest.iter().zip(bounds).all(|(known, new)| known <= new) {
-            return false;
-        }
-        let definition = &mut self.definitions[id];
-        definition.loosest.resize(bounds.len(), i64::MAX);
-        definition.loosest.iter_mut().zip(bounds).for_each(|(known, new)| *known = *new.min(known));
-        std::mem::take(&mut definition.is_listed)
     }
 
     /// The operand, one more user counted.

@@ -93,7 +93,11 @@ impl Paths {
         }
         let mut parser = Parser::default();
         let parsed = parser.parse(text, context, &mut self.symbols)?;
-        let thresholds = if self.is_as_written { Vec::new() } else { thresholds_of(parsed.query(), parsed.root) };
+        let thresholds = if self.is_as_written {
+            Vec::new()
+        } else {
+            thresholds_of(parsed.query(), parsed.root, parsed.constants())
+        };
         let bounds: Vec<i64> = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
         let mut constants = parsed.constants().to_vec();
         thresholds.iter().for_each(|threshold| constants[threshold.slot as usize] = Constant::Number(0.0));

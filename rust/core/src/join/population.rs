@@ -104,6 +104,8 @@ pub struct Population {
     wanted: Vec<DefinitionId>,
     /// Definitions that have a filter which is outdated, or that are gone and still have one.
     unlisted: Vec<DefinitionId>,
+    /// Definitions that have lost a query with one of their loosest bounds.
+    slack: Vec<DefinitionId>,
     matcher: Arc<Inverted>,
     crowds: Crowds,
     /// Subscriptions whose crowds are known only once their definitions have filters.
@@ -154,6 +156,7 @@ impl Population {
             listed: Listed::default(),
             wanted: Vec::new(),
             unlisted: Vec::new(),
+            slack: Vec::new(),
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
             crowds: Crowds::default(),
             added: Vec::new(),
@@ -511,12 +514,6 @@ impl Population {
             }
             held.push(own);
         }
-        for (definition, bounds) in tuples.iter().flat_map(|tuple| &tuple.ways) {
-            if self.parts.loosen(*definition, bounds) {
-                self.unlisted.push(*definition);
-                self.wanted.push(*definition);
-            }
-        }
         let mut held = held.into_iter();
         let mut tuples = tuples.into_iter();
         let (Some(mut left), Some(mut own)) = (tuples.next(), held.next()) else { return Ok(Vec::new()) };
@@ -572,6 +569,8 @@ impl Population {
             held: step.held,
             users: 1,
         };
+        let outdated = self.parts.loosen(&query);
+        self.list_again(&outdated);
         let id = self.queries.insert(query);
         if key.left.is_some() {
             self.trie.insert(&key.edges, id);
@@ -579,6 +578,12 @@ impl Population {
         self.count_reader(id, &key, true);
         self.query_ids.insert_mut(key, id);
         id
+    }
+
+    /// Has the filters of some definitions replaced when the change ends.
+    fn list_again(&mut self, outdated: &[DefinitionId]) {
+        self.unlisted.extend(outdated);
+        self.wanted.extend(outdated);
     }
 
     /// Notes at its sources that a query reads them, or that it does no longer.
@@ -628,6 +633,8 @@ impl Population {
 
     fn list_definitions(&mut self) {
         let began = Instant::now();
+        let outdated = self.parts.tighten(&self.queries, &std::mem::take(&mut self.slack));
+        self.list_again(&outdated);
         let mut wanted = std::mem::take(&mut self.wanted);
         wanted.sort_unstable();
         wanted.dedup();
@@ -688,6 +695,7 @@ impl Population {
         let Some(query) = self.queries.remove(id) else { return };
         let key = &query.key;
         self.count_reader(id, key, false);
+        self.slack.extend(self.parts.loosened_by(&query));
         if let Some(left) = key.left {
             self.trie.remove(&key.edges, id);
             // Gone with its last reader; a query before it may go on for others.

@@ -1,13 +1,14 @@
 //! Queries: what subscriptions ask of pairs of tuples, equal ones once.
 
 use super::bounds::Bound;
-use super::parts::{DefinitionId, EdgeId, OperandId, SourceId};
+use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
 use super::population::Registration;
 use crate::transform::program::Standalone;
 use crate::xpath::parser::QueryLimits;
 use crate::xquery::parser::StaticContext;
 use crate::xscl::ast::OperatorKind;
 use crate::xscl::parser::parse;
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Number of a subscription.
@@ -79,6 +80,35 @@ pub struct Query {
     pub found: Option<SourceId>,
     pub(super) held: Held,
     pub(super) users: u32,
+}
+
+/// The bounds of the thresholds from the path of a pattern's root down to that of one of its nodes.
+pub(super) type Way = SmallVec<[i64; 2]>;
+
+impl Query {
+    /// Its pattern nodes that have thresholds on their way from the root, with its bounds for these.
+    pub(super) fn ways(&self, parts: &Parts) -> Vec<(DefinitionId, Way)> {
+        let mut ways: Vec<(DefinitionId, Way)> = Vec::new();
+        for (is_left, side) in [(true, &self.left), (false, &self.right)] {
+            let (bounds, first) = (self.key.bounds_of(is_left), ways.len());
+            for id in side.nodes.iter().copied().filter(|_| !bounds.is_empty()) {
+                let numbered = |bound: &Bound| {
+                    let operand = &parts.operands[bound.dimension.operand];
+                    let Reading::Measure(number) = operand.reading else { return None };
+                    (operand.definition == id).then_some((number, bound.least))
+                };
+                let mut own: SmallVec<[(u32, i64); 2]> = bounds.iter().filter_map(numbered).collect();
+                own.sort_unstable();
+                let parent = parts.definitions[id].key.parent;
+                let above = ways[first..].iter().filter(|(other, _)| Some(*other) == parent).flat_map(|(_, way)| way);
+                let way: Way = above.copied().chain(own.into_iter().map(|(_, least)| least)).collect();
+                if !way.is_empty() {
+                    ways.push((id, way));
+                }
+            }
+        }
+        ways
+    }
 }
 
 /// The parts that a query uses.

@@ -23,6 +23,9 @@ pub const EMPTY: SetId = 0;
 /// So many steps of finding the queries of a set are charged as one unit of work.
 const STEPS_OF_A_UNIT: u64 = 16;
 
+/// So many classes keep their numbers, and with them their decisions, while no tuple has them.
+const IDLE_CLASSES: usize = 1024;
+
 /// A query that two tuples may satisfy.
 #[derive(Clone, Copy, Debug)]
 pub struct PossibleQuery {
@@ -82,12 +85,15 @@ pub struct Classes {
     ids: HashMap<Arc<ClassKey>, (ClassId, u32), FixedState>,
     keys: HashMap<ClassId, Arc<ClassKey>, FixedState>,
     next: ClassId,
+    /// How many of them have no user.
+    idle: usize,
 }
 
 impl Classes {
     /// The class, one more user counted.
     pub fn acquire(&mut self, key: ClassKey) -> ClassId {
         if let Some((id, users)) = self.ids.get_mut(&key) {
+            self.idle -= usize::from(*users == 0);
             *users += 1;
             return *id;
         }
@@ -103,16 +109,18 @@ impl Classes {
         let key = self.keys[&id].clone();
         if let Some((_, users)) = self.ids.get_mut(&key) {
             *users -= 1;
-            if *users == 0 {
-                self.ids.remove(&key);
-                self.keys.remove(&id);
-            }
+            self.idle += usize::from(*users == 0);
+        }
+        if self.idle > IDLE_CLASSES.max(self.count()) {
+            self.ids.retain(|_, (_, users)| *users > 0);
+            self.keys.retain(|_, key| self.ids.contains_key(key));
+            self.idle = 0;
         }
     }
 
-    /// How many classes there are.
+    /// How many classes have a user.
     pub fn count(&self) -> usize {
-        self.ids.len()
+        self.ids.len() - self.idle
     }
 }
 

@@ -27,8 +27,6 @@ pub struct Threshold {
     value: ExprId,
     /// The slot of the number among the constants of the path.
     pub(super) slot: u32,
-    /// Whether a minus sign stands before the number.
-    is_negative: bool,
     /// Whether the value has to be below the number.
     is_upper: bool,
     is_strict: bool,
@@ -39,7 +37,15 @@ pub struct Threshold {
 /// The thresholds of a path, in an order that depends only on its structure.
 ///
 /// Saved states name paths and measures by the outcome, so finding more thresholds changes their format.
-pub(super) fn thresholds_of(query: Query<'_>, path: ExprId) -> Vec<Threshold> {
+pub(super) fn thresholds_of(query: Query<'_>, path: ExprId, constants: &[Constant]) -> Vec<Threshold> {
+    let mut found = comparisons_of(query, path);
+    // `-0` would get the bound of `0`, but earlier releases have stored the two under different names and keys.
+    found.retain(|threshold| threshold.number(constants).to_bits() != (-0.0_f64).to_bits());
+    found
+}
+
+/// The comparisons with numbers that every node of a path has to pass.
+fn comparisons_of(query: Query<'_>, path: ExprId) -> Vec<Threshold> {
     let Expr::Path(PathStart::Root | PathStart::Context, first) = query.expr(path) else { return Vec::new() };
     let steps: Vec<Step> = query.steps(first).collect();
     let (mut found, mut way) = (Vec::new(), Vec::new());
@@ -73,7 +79,7 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
             found.extend(threshold.map(|threshold| Threshold { way: way.to_vec(), is_denied, ..threshold }));
         }
         // One node has to pass all conditions of the path, which the largest measures of two thresholds would not tell.
-        (Expr::Path(..), false) => found.extend(thresholds_of(query, condition).into_iter().next().map(|inner| {
+        (Expr::Path(..), false) => found.extend(comparisons_of(query, condition).into_iter().next().map(|inner| {
             let way = way.iter().copied().chain([Move::Along(condition)]).chain(inner.way).collect();
             Threshold { way, ..inner }
         })),
@@ -83,10 +89,6 @@ fn collect(query: Query<'_>, condition: ExprId, is_denied: bool, way: &[Move], f
 
 /// `value op number` as a threshold at the context node.
 fn compared(query: Query<'_>, op: CompareOp, value: ExprId, number: ExprId) -> Option<Threshold> {
-    let (number, is_negative) = match query.expr(number) {
-        Expr::Negate(number) => (number, true),
-        _ => (number, false),
-    };
     let Expr::NumberConstant(slot) = query.expr(number) else { return None };
     let facts = query.facts(value);
     let is_order = !matches!(op, CompareOp::Equal | CompareOp::NotEqual);
@@ -95,7 +97,6 @@ fn compared(query: Query<'_>, op: CompareOp, value: ExprId, number: ExprId) -> O
             way: Vec::new(),
             value,
             slot,
-            is_negative,
             is_upper: matches!(op, CompareOp::Less | CompareOp::LessEqual),
             is_strict: matches!(op, CompareOp::Less | CompareOp::Greater),
             is_denied: false,
@@ -116,10 +117,14 @@ impl Threshold {
         flipped((number + 0.0).to_bits().cast_signed())
     }
 
+    fn number(&self, constants: &[Constant]) -> f64 {
+        let Constant::Number(number) = constants[self.slot as usize] else { unreachable!("a threshold is a number") };
+        number
+    }
+
     /// The bound of a path that has these constants.
     pub(super) fn bound(&self, constants: &[Constant]) -> i64 {
-        let Constant::Number(number) = constants[self.slot as usize] else { unreachable!("a threshold is a number") };
-        let bound = self.rank(if self.is_negative { -number } else { number }) + i64::from(self.is_strict);
+        let bound = self.rank(self.number(constants)) + i64::from(self.is_strict);
         if self.is_denied { !bound + 1 } else { bound }
     }
 
@@ -127,7 +132,7 @@ impl Threshold {
     pub(super) fn constant(&self, bound: i64) -> f64 {
         let bound = if self.is_denied { !(bound - 1) } else { bound };
         let number = f64::from_bits(flipped(bound - i64::from(self.is_strict)).cast_unsigned());
-        (if self.is_upper == self.is_negative { number } else { -number }) + 0.0
+        (if self.is_upper { -number } else { number }) + 0.0
     }
 
     /// The measure of a node that the path selects with these constants. Takes what that costs from what is `left`;

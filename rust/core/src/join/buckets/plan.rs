@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use xxhash_rust::xxh3::xxh3_128;
 
-const MAGIC: &[u8; 8] = b"SDXPLAN1";
+const MAGIC: &[u8; 8] = b"SDXPLAN2";
+/// The same layout, but keys have the names of the population as written.
+const AS_WRITTEN: &[u8; 8] = b"SDXPLAN1";
 
 /// Why a join runs in the one serial bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -156,6 +158,7 @@ impl Plan {
     /// # Errors
     /// If `former` is not a saved plan.
     pub fn new(population: Arc<Population>, former: Option<&[u8]>, may_change: bool, lost: u64) -> Read<Plan> {
+        let has_written_names = former.is_some_and(|saved| saved.starts_with(AS_WRITTEN));
         let (former_version, former) = former.map(decode).transpose()?.unwrap_or((lost + 1, Entries::new()));
         let next_version = former_version.max(population.version()) + 1;
         let mut version = former_version.max(population.version() + 1);
@@ -196,12 +199,12 @@ impl Plan {
             let mut key = Vec::new();
             let keys = if subscription.steps.len() == 1 && last.left.is_some() {
                 let named = |entry: &Entry| -> Read<Vec<EdgeId>> {
-                    let by = |name: &dyn Fn(EdgeId) -> u64| {
-                        let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&name(*edge)));
-                        Some(edges.collect::<Vec<_>>()).filter(|edges| edges.len() == entry.key.len())
+                    let name = |edge: EdgeId| {
+                        if has_written_names { written_name(subscription.last_step(), edge) } else { edge_names[&edge] }
                     };
-                    by(&|edge| edge_names[&edge])
-                        .or_else(|| by(&|edge| written_name(subscription.last_step(), edge)))
+                    let edges = last.edges.iter().copied().filter(|edge| entry.key.contains(&name(*edge)));
+                    Some(edges.collect::<Vec<_>>())
+                        .filter(|edges| edges.len() == entry.key.len())
                         .ok_or(Malformed("the saved join plan has a key that its subscription lacks"))
                 };
                 let edges = group.choose(subscription.last_step(), last, inherited.map(named).transpose()?);
@@ -301,7 +304,7 @@ fn encode(version: u64, entries: &Entries) -> Vec<u8> {
 
 fn decode(bytes: &[u8]) -> Read<(u64, Entries)> {
     const FOREIGN: Malformed = Malformed("the saved join plan is damaged, or from a newer release of Sardonyx");
-    let mut reader = Reader::new(bytes.strip_prefix(MAGIC).ok_or(FOREIGN)?);
+    let mut reader = Reader::new(bytes.strip_prefix(MAGIC).or_else(|| bytes.strip_prefix(AS_WRITTEN)).ok_or(FOREIGN)?);
     let version = reader.large()?;
     let entries = reader.list(|reader| {
         let identity: [u8; 16] = reader.take(16)?.try_into().map_err(|_| FOREIGN)?;

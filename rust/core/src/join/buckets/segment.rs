@@ -11,7 +11,9 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
-const MAGIC: &[u8; 8] = b"SDXSEGM1";
+const MAGIC: &[u8; 8] = b"SDXSEGM2";
+/// The same layout, but all records have the names of the population as written. Merging takes them over as they are.
+const AS_WRITTEN: &[u8; 8] = b"SDXSEGM1";
 /// Bytes of: pairs, tuples, the last watermark that needs a record, the latest seen document.
 const FOOTER: usize = 32;
 const KEYS_PER_SLOT: usize = 4;
@@ -57,7 +59,8 @@ impl Segment {
     pub fn new(bytes: Bytes) -> Read<Segment> {
         const FOREIGN: Malformed = Malformed("a segment of join state is damaged, or from a newer release of Sardonyx");
         let all = (*bytes).as_ref();
-        let end = all.len().checked_sub(FOOTER).filter(|_| all.starts_with(MAGIC)).ok_or(FOREIGN)?;
+        let is_known = all.starts_with(MAGIC) || all.starts_with(AS_WRITTEN);
+        let end = all.len().checked_sub(FOOTER).filter(|_| is_known).ok_or(FOREIGN)?;
         let [pairs, tuples, until, latest_seen] = [0, 1, 2, 3].map(|index| word(&all[end..], index));
         let pairs = usize::try_from(pairs).ok().filter(|pairs| (1..end).contains(pairs)).ok_or(FOREIGN)?;
         let slots = pairs.div_ceil(KEYS_PER_SLOT);

@@ -8,7 +8,6 @@ use super::record;
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
-use crate::join::bounds::Bound;
 use crate::join::parts::{QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
@@ -149,9 +148,8 @@ impl Shard {
         let population = self.plan.population();
         let uncached = [0, 1].map(|role| {
             // Records of earlier releases are listed only under the keys of the nodes that pass.
-            let bounds = population.queries()[query].key.bounds_of(role == 0);
-            let definition = |bound: &Bound| population.parts().operands[bound.dimension.operand].definition;
-            if bounds.iter().any(|bound| definition(bound) != tuples[role].bindings[0].definition) {
+            if self.merger.has_made(tuples[role]) {
+                let bounds = population.queries()[query].key.bounds_of(role == 0);
                 return Some(group.sides[sides[role]].keys(&Passing::new(tuples[role], values, bounds)));
             }
             if tuples[role].cells.len() <= FEW_CELLS {
