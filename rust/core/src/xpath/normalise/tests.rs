@@ -73,7 +73,7 @@ fn a_variable_keeps_its_context() {
 fn what_is_looked_up() {
     let day = 2 * 86_400_000_u64;
     let cases: [(&str, &[&[&str]]); 9] = [
-        ("/a[ends-with(@k, 'x')]", &[&["contains(/a/@k, 'x')"]]),
+        ("/a[ends-with(@k, 'x')]", &[&["contains(/a/@k, 'x')", "contains(/a/(string(@k)), 'x')"]]),
         ("/a[matches(b, 'Harbo.*r', 'i')]", &[&["contains(/a/(sx:fold(b)), 'harbo')"]]),
         ("/a[b > 5]", &[&["/a/b/(sx:double-key(.)) > 5"]]),
         ("/a[xs:decimal(b) le 0.1]", &[&["/a/(sx:decimal-key(xs:decimal(b))) <= 0.1"]]),
