@@ -220,10 +220,12 @@ impl Walker {
         self.hit_if_many(index);
     }
 
-    /// Notes down that the value of a state costs too much.
+    /// Notes down that the value of a state costs too much, once for each document.
     #[cold]
     fn give_up(&mut self, state: StateId) {
-        self.computing.unknown.extend_from_slice(self.paths.nodes(state));
+        if std::mem::replace(&mut self.paths.attached(state).given_up, self.document_number) != self.document_number {
+            self.computing.unknown.extend_from_slice(self.paths.nodes(state));
+        }
     }
 
     /// Evaluates a value at a node, and looks it up in its state.

@@ -44,6 +44,8 @@ pub(super) struct Accepts {
     pub(super) probed: Box<[TrieNode]>,
     /// Range lists.
     ranges: Box<[u32]>,
+    /// The last document in which a value of this state cost too much.
+    pub(super) given_up: u64,
 }
 
 /// The parts of a segment that matching reads, looked up once.
@@ -384,6 +386,7 @@ impl Accepts {
         Accepts {
             stamp: 0,
             again: 0,
+            given_up: 0,
             anchors: with(flags::ANCHOR),
             wanted_lists: hit_nodes.source(&wanted_lists),
             hit_nodes: 0,
