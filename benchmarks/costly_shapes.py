@@ -1,4 +1,4 @@
-"""Queries that no single look-up answers: distances, counts, sums, negated ranges, lists and ranges of strings."""
+"""Queries that no single look-up answers: distances, aggregates, rounding, negated ranges, lists, string ranges."""
 
 from __future__ import annotations
 
@@ -63,6 +63,24 @@ COSTLY_SHAPES = [
         lambda r: f"/order[every $l in line satisfies $l/price > {amount(r, 50, 200)} and $l/qty < {r.randint(5, 99)}]",
         language="xpath3",
         is_range=True,
+    ),
+    _filter(
+        "fee with a cap",
+        lambda r: f"/order/line[min((price * {r.uniform(0.01, 0.1):.3f}, {r.randint(10, 90)})) > {r.randint(45, 90)}]",
+        language="xpath3",
+    ),
+    _filter(
+        "converted price in cents",
+        lambda r: f"/order/line[round(price * {r.uniform(0.5, 2):.3f}, 2) > {r.randint(950, 9000)}]",
+        language="xpath3",
+    ),
+    _filter(
+        "ratio of two counts",
+        lambda r: (
+            f"/order[count(line[price > {amount(r, 490, 900)}]) * {r.randint(2, 5)}"
+            f" > count(line[qty > {r.randint(1, 9)}])]"
+        ),
+        language="xpath3",
     ),
     EverydayShape(
         "large lines, sorted",

@@ -19,7 +19,7 @@ from benchmarks.data import table
 from benchmarks.everyday_shapes import EVERYDAY_SHAPES, EverydayShape
 from benchmarks.measure import Figure
 from benchmarks.population import bare_parse
-from sardonyx import Broker
+from sardonyx import Broker, Document
 
 __all__ = ["DOCUMENT", "SHAPES", "run"]
 
@@ -179,11 +179,12 @@ def drawn_us(shape: EverydayShape, count: int, documents: list[bytes]) -> tuple[
     report = broker.register_many(table(queries).append_column("language", [[shape.language] * count]))
     assert not report.refused, (shape.name, report.refused[:1])
     # Documents are a day apart, so that the state of joins stays as small as their windows.
-    times = (datetime(2026, 5, 4, tzinfo=UTC) + timedelta(days=number) for number in numbers())
+    days = ((f"d{number}", datetime(2026, 5, 4, tzinfo=UTC) + timedelta(days=number)) for number in numbers())
 
     def work() -> int:
         if shape.language == "xscl":
-            return sum(len(broker.publish(document, timestamp=next(times))) for document in documents)
+            batch = [Document(name, text, timestamp=day) for text, (name, day) in zip(documents, days, strict=False)]
+            return len(broker.publish_many(batch, threads=1))
         matched = broker.match_batch(documents, threads=1)
         assert not matched.errors.num_rows, shape.name
         return int(matched.matches.num_rows)
