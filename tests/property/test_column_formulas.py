@@ -10,12 +10,14 @@ from collections.abc import Callable
 
 import pytest
 
-from sardonyx import Broker
+from sardonyx import Broker, MatchReport
 from tests.property.profiles import SEED, rounds
 
 Grammar = dict[str, list[str]]
 
 _HUGE = "9" * 400
+_LARGE = [-(2**53) - 1, 0, 3, 2**24 + 1, 94_906_267, 2**53 - 1, 2**53, 2**53 + 1, 2**63]
+_FRACTIONS = ["0.0", "0.05", "0.1", "0.25", "0.3", "0.299999999999999999999", "-0.5", "1.005", "2.5", "16777217.5"]
 _WORDS = ["", "a", "b", "ab", "ba", "abc", "é", "aé", "bca b", "abcabcab", "b abcabcabc", "10", "9", "zz"]
 _DAYS = [f"2026-05-{day:02}" for day in range(1, 12)]
 
@@ -28,6 +30,8 @@ CONSTANTS: dict[str, Callable[[random.Random], object]] = {
     "z": lambda pick: pick.randint(-3, 40),
     "d": lambda pick: f"{pick.randint(-30, 90) / 10:.1f}",
     "e": lambda pick: f"{pick.randint(-30, 90)}e-1",
+    "b": lambda pick: pick.choice(_LARGE),
+    "f": lambda pick: pick.choice(_FRACTIONS),
     "w": lambda pick: repr(pick.choice(_WORDS[1:]) + pick.choice(("", "", "a", "b", "c"))),
     "k": lambda pick: repr(pick.choice(_WORDS[:4])),
     "t": lambda pick: repr(pick.choice(_DAYS)),
@@ -83,10 +87,21 @@ _MODERN: Grammar = {
         "#z",
         "abs({number})",
         "(if ({test}) then #z else {node})",
+        "({number} idiv {number})",
+        "(xs:integer(@v) {sign} #b)",
+        "(xs:decimal(@v) {sign} #f)",
+        "xs:{numeric type}({number} * #d)",
+        "{precise rounding}({number} * #f, {precision})",
+        "{aggregate}(({number}, #z))",
     ],
+    "numeric type": ["integer", "decimal", "float", "double"],
+    "precise rounding": ["round", "round-half-to-even"],
+    "precision": ["-1", "0", "1", "2"],
     "moment": ["xs:date(@t)", "xs:date(#t)", "(xs:date(@t) + {duration})", "(xs:date(../@t) - {duration})"],
     "instant": ["xs:dateTime(@m)", "xs:dateTime(#m)", "(xs:dateTime(@m) + {duration})", "xs:dateTime(../@m)"],
-    "duration": ["xs:dayTimeDuration(#h)"],
+    "duration": ["xs:dayTimeDuration(#h)", "xs:dayTimeDuration(#h)", "(xs:dayTimeDuration(#h) {scaling} {number})"],
+    "scaling": ["*", "div"],
+    "nodes": ["(s[{test}] intersect s[@v > #n])", "(s[@v > #n] except s[{test}])"],
     "value op": ["eq", "ne", "lt", "le", "gt", "ge"],
     "quantifier": ["some", "every"],
     "aggregate": ["sum", "avg", "min", "max"],
@@ -101,6 +116,7 @@ _MODERN: Grammar = {
         "not(@t {op} xs:date(#t))",
         "{instant} {op} {instant}",
         "{instant} - {instant} {op} {duration}",
+        "({instant} - {instant}) div {duration} {op} #d",
         "{node} {op} (#z, #z)",
         "not({text} = (#w, #w))",
         "({quantifier} $v in p satisfies $v * #z {op} #d)",
@@ -114,6 +130,10 @@ _MODERN: Grammar = {
         "{aggregate}({nodes}/xs:decimal(@v)) {op} #d",
         "{aggregate}(for $s in {nodes} return $s/@v * #d) {op} #z",
         "{aggregate}(s ! abs(@v - #z)) * #d {op} {aggregate}(s/@v)",
+        "{aggregate}({nodes}/xs:date(@t)) {op} {moment}",
+        "{aggregate}(s/(if ({test}) then {number} else 0)) {op} #z",
+        "{aggregate}(s ! (if ({test}) then {node} else 0)) {op} #z",
+        "count({nodes}) {sign} #z {op} count({nodes})",
         "count(distinct-values({nodes}/k)) {op} #i",
         "({quantifier} $s in {nodes} satisfies $s/@v {op} #d)",
         "head({nodes})/@v {value op} #w",
@@ -152,6 +172,8 @@ def _document(pick: random.Random) -> str:
     def number() -> object:
         if is_odd and pick.random() < 0.2:
             return pick.choice(("NaN", "", "x", "INF", "-INF", "-0", "0", _HUGE, "1e1", "0.30000000000000004"))
+        if is_odd and pick.random() < 0.1:
+            return pick.choice((*_LARGE, *_FRACTIONS))
         return pick.choice((pick.randint(-3, 9), pick.randint(-30, 90) / 10))
 
     def attributes() -> str:
@@ -168,10 +190,14 @@ def _document(pick: random.Random) -> str:
     return f"<r {attributes()}>{''.join(record() for _ in range(pick.choice((0, 1, 1, 2, 3, 5, 20))))}</r>"
 
 
+def _undecided(report: MatchReport, document: int) -> set[str]:
+    return {error["subscription_id"] for error in report.errors.to_pylist() if error["document"] == document}
+
+
 @pytest.mark.parametrize("language", GRAMMARS)
 @rounds(quick=60, soak=3_000)
 def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> None:
-    """Without zones and with two levels of them, in one segment and in two, and with rows unregistered."""
+    """Without zones and with two levels of them, in one segment, in two and merged, and with rows unregistered."""
     columnar = verified = divided = 0
     for round_ in range(count):
         pick = random.Random(f"{SEED} {language} {round_}")
@@ -186,15 +212,49 @@ def test_formulas_judge_as_the_exact_evaluator(language: str, count: int) -> Non
             assert not refused, form
             for number in removed:
                 broker.unregister(str(number))
+        if round_ % 3 == 0:
+            fast.compact()
         documents = [_document(pick) for _ in range(6)]
         found, expected = fast.match_batch(documents, threads=1), naive.match_batch(documents, threads=1)
-        assert found.errors.num_rows <= expected.errors.num_rows, form
-        for document, own, right in zip(documents, found.ids(), expected.ids(), strict=True):
-            differ = sorted(set(own) ^ set(right))
+        for number, (document, own, right) in enumerate(zip(documents, found.ids(), expected.ids(), strict=True)):
+            # An overflow at one node stops the naive matcher, although a later node may satisfy the filter.
+            undecided = _undecided(expected, number)
+            assert _undecided(found, number) <= undecided, form
+            differ = sorted((set(own) ^ set(right)) - undecided)
             assert not differ, f"round {round_}: {queries[int(differ[0])]} is {differ[0] in right} on {document}"
-            assert len(own) == len(right), form
+            assert len(own) == len(set(own)), form
             divided += 0 < len(right) < len(rows) - len(removed)
         columnar += fast.stats()["columnar_rows"]
         verified += fast.stats()["verified_rows"]
     assert divided > count, "too few documents tell the rows of a form apart"
     assert columnar > 2 * verified
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "/r/s[(xs:integer(@v) * #z) mod #i = 9]",
+        "/r/s[xs:decimal(@v) mod (#z + 4.37) = #d + 50]",
+        "/r/s[xs:decimal(@v) mod (#i + #d + 3.013) = 0]",
+        "/r/s[@v idiv #i > #z]",
+        "/r[count(s[@v > #z + 20]) * #i > count(s[@v > #z + 30])]",
+        "/r/s[xs:integer(@v * #d) > #z]",
+        "/r/s[xs:float(@v) + #d > #z]",
+        "/r/s[round(@v * #d, 2) > #z + 0.005]",
+        "/r/s[max((@v - #z, 0)) > #d]",
+        "/r[sum(s ! (if (@v > #z) then @v else 0)) > #z]",
+        "/r[sum(s/(if (@v > #z) then @v else 0)) > #z]",
+        "/r[max(s[@v > #z]/xs:date(@t)) > xs:date(#t)]",
+        "/r/s[xs:date(@t) - xs:date(../@t) > @v * xs:dayTimeDuration(#h) + xs:dayTimeDuration('PT1S') * #z]",
+        "/r[not(s[@v > #z] except s[@v > #d])]",
+    ],
+)
+def test_numbers_of_every_type_are_judged_without_evaluating_rows(form: str) -> None:
+    pick = random.Random(form)
+    rows = [{"id": str(number), "query": _row(pick, form), "language": "xpath3"} for number in range(400)]
+    document = "<r t='2026-05-01'><s v='7' t='2026-05-09'/><s v='3.1415' t='2026-05-03'/></r>"
+    fast, naive = Broker(), Broker(matcher="naive")
+    for broker in (fast, naive):
+        assert not broker.register_many(rows).refused
+    assert sorted(fast.match(document)) == sorted(naive.match(document))
+    assert fast.stats()["columnar_rows"] > 20 * fast.stats()["verified_rows"]

@@ -10,7 +10,7 @@ mod series;
 mod shape;
 
 pub use dictionary::Dictionary;
-pub use series::{Measure, Series};
+pub use series::{EXACT_INTEGERS, EXACT_KEYS, Measure, Series};
 pub use shape::{Class, Mode, Part, Shape, is_search};
 
 use super::columns::{Comparand, Comparands, Value};

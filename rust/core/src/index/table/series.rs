@@ -7,17 +7,19 @@ use crate::library::Atomic;
 use crate::library::key::{self, KeyKind};
 
 /// Integers below this are doubles.
-const EXACT_INTEGERS: u64 = 1 << 53;
+pub const EXACT_INTEGERS: u64 = 1 << 53;
 /// Order keys below this can be added several times without rounding. It is beyond the year 9999.
-const EXACT_KEYS: f64 = (1_u64 << 49) as f64;
+pub const EXACT_KEYS: f64 = (1_u64 << 49) as f64;
 
 /// The type of a value that a double stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
-    /// An `xs:integer`, exactly.
+    /// An `xs:integer`; a column has it exactly.
     Integer,
     /// An `xs:decimal` or `xs:integer`, as the nearest double.
     Decimal,
+    /// An `xs:float`.
+    Float,
     /// An `xs:double`.
     Double,
     /// A date, a time or an `xs:dayTimeDuration`, as its order key.
@@ -33,6 +35,10 @@ impl Measure {
                 return Some((*integer as f64, Measure::Integer));
             }
             Atomic::Integer(_) | Atomic::Decimal(_) => return Some((value.to_number(), Measure::Decimal)),
+            Atomic::BigInteger(_) | Atomic::BigDecimal(_) => {
+                return Some((value.to_number(), Measure::Decimal)).filter(|(number, _)| number.is_normal());
+            }
+            Atomic::Float(float) => return Some((f64::from(*float), Measure::Float)),
             Atomic::Double(double) => return Some((*double, Measure::Double)),
             Atomic::Date(_) => KeyKind::Date,
             Atomic::Time(_) => KeyKind::Time,

@@ -3,7 +3,7 @@
 //! This file decides what `matcher/columns` can evaluate for many rows at once. Keep the two in step: an operation that
 //! is accepted here but not evaluated there is still answered correctly, but row by row and without a warning.
 
-use crate::library::{ArithmeticOp, AtomicType};
+use crate::library::AtomicType;
 use crate::xpath::ast::{
     Axis, Binder, CompareOp, Expr, ExprId, Function, ListId, NONE, PathStart, Query, StepId, Type,
 };
@@ -302,17 +302,17 @@ impl Analysis<'_, '_> {
                 }
                 (Class::Known, parts)
             }
-            Expr::Calculate(ArithmeticOp::IntegerDivide, a, b) => {
-                of_widest(vec![self.at_most(Class::Known, a, scope)?, self.at_most(Class::Known, b, scope)?])
-            }
             Expr::Arithmetic(_, a, b) | Expr::Calculate(_, a, b) => {
                 of_widest(vec![self.at_most(Class::Number, a, scope)?, self.at_most(Class::Number, b, scope)?])
             }
-            Expr::Negate(a) | Expr::Minus(a) | Expr::Key(_, _, a) | Expr::Cast(AtomicType::Double, _, a) => {
+            Expr::Negate(a)
+            | Expr::Minus(a)
+            | Expr::Key(_, _, a)
+            | Expr::Cast(AtomicType::Integer | AtomicType::Decimal | AtomicType::Float | AtomicType::Double, _, a) => {
                 of_widest(vec![self.at_most(Class::Number, a, scope)?])
             }
             Expr::Cast(_, _, a) => of_widest(vec![self.at_most(Class::Known, a, scope)?]),
-            Expr::Union(a, b) => {
+            Expr::Union(a, b) | Expr::Intersect(a, b) | Expr::Except(a, b) => {
                 of_widest(vec![self.at_most(Class::Known, a, scope)?, self.at_most(Class::Known, b, scope)?])
             }
             Expr::Sequence(members) => of_widest(query.list(members).map(|member| self.part(member, scope)).collect()),
@@ -373,6 +373,9 @@ impl Analysis<'_, '_> {
             (F::Head, [_]) => Some(widest),
             (F::Sum | F::Avg | F::Min | F::Max, [_]) => (widest != Class::Text).then_some(Class::Number),
             (F::Number | F::Abs | F::Floor | F::Ceiling | F::Round, [_]) => (widest != Class::Text).then_some(widest),
+            (F::Round | F::RoundHalfToEven, [_, precision @ ..]) if widest == Class::Number => {
+                precision.iter().all(|part| part.class == Class::Known).then_some(widest)
+            }
             (F::DistinctValues, [_]) => (widest == Class::Known).then_some(Class::Known),
             (_, [a, b]) if is_search(function) && widest == Class::Text => {
                 (a.class.min(b.class) == Class::Known && is_text(a) && is_text(b)).then_some(Class::Known)

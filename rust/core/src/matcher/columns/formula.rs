@@ -72,9 +72,16 @@ pub(super) enum Unary {
     Floor,
     Ceiling,
     Round,
+    /// Rounding towards zero.
+    Truncate,
+    /// Rounding to the nearest `xs:float`.
+    ToFloat,
+    /// The value itself as long as doubles hold all integers, and beyond that as [`Unary::NearDecimal`].
+    NearInteger,
     /// Any value that differs by the rounding of a decimal. This is how doubles enclose exact arithmetic.
     NearDecimal,
-    /// Any value that differs by at most 1: the order key of a time between two milliseconds.
+    /// Any value that differs by at most 1: the order key of a time between two milliseconds. Nothing is known of a
+    /// key that is too large to be added exactly.
     NearKey,
 }
 
@@ -83,8 +90,8 @@ pub(super) enum Unary {
 pub(super) enum Fold {
     /// Their sum, in order and starting from -0.
     Sum,
-    /// The same, with [`Unary::NearDecimal`] after each addition.
-    DecimalSum,
+    /// The same, with [`Unary::NearInteger`] or [`Unary::NearDecimal`] after each addition.
+    EnclosedSum(Unary),
     Min,
     Max,
 }
@@ -283,7 +290,7 @@ impl Formula {
     }
 
     pub(super) fn unary(&mut self, function: Unary, term: Term) -> Term {
-        let is_exact = !matches!(function, Unary::NearDecimal | Unary::NearKey);
+        let is_exact = !matches!(function, Unary::NearInteger | Unary::NearDecimal | Unary::NearKey);
         if let (Term::Known(known), true) = (term, is_exact) {
             return Term::Known(lanes::unary(function, &[known; ZONE_ROWS])[0]);
         }
@@ -321,7 +328,7 @@ impl Formula {
     pub(super) fn fold(&mut self, fold: Fold, terms: impl IntoIterator<Item = (Condition, Term)>) -> Term {
         let start = self.guarded.len();
         self.guarded.extend(terms);
-        let mut traits = Traits { depth: 0, is_exact: fold != Fold::DecimalSum };
+        let mut traits = Traits { depth: 0, is_exact: !matches!(fold, Fold::EnclosedSum(_)) };
         for (condition, term) in &self.guarded[start..] {
             traits = traits.and(self.test_traits[condition.0 as usize]).and(self.traits(*term));
         }

@@ -7,8 +7,13 @@
 
 use super::formula::{Fold, Unary, calculate};
 use crate::index::ZONE_ROWS;
+use crate::index::table::{EXACT_INTEGERS, EXACT_KEYS};
 use crate::library::number::round_double;
 use crate::xpath::ast::{ArithmeticOp, CompareOp};
+
+/// More than the relative error of a few roundings, and than the error of a quotient of decimals near zero.
+const RELATIVE: f64 = 4.0 * f64::EPSILON;
+const ABSOLUTE: f64 = 2e-18;
 
 /// A double in each lane.
 pub(super) type Lanes = [f64; ZONE_ROWS];
@@ -113,7 +118,9 @@ pub(super) fn unary(function: Unary, a: &Lanes) -> Lanes {
         Unary::Floor => lanes(|lane| a[lane].floor()),
         Unary::Ceiling => lanes(|lane| a[lane].ceil()),
         Unary::Round => lanes(|lane| round_double(a[lane])),
-        Unary::NearDecimal | Unary::NearKey => unreachable!("these have only bounds"),
+        Unary::Truncate => lanes(|lane| a[lane].trunc()),
+        Unary::ToFloat => lanes(|lane| f64::from(a[lane] as f32)),
+        Unary::NearInteger | Unary::NearDecimal | Unary::NearKey => unreachable!("these have only bounds"),
     }
 }
 
@@ -127,10 +134,23 @@ pub(super) fn binary(op: ArithmeticOp, a: &Lanes, b: &Lanes) -> Lanes {
     }
 }
 
+/// Bounds of the remainders of dividends from `a` to `b` by divisors from `c` to `d`, none of which is negative.
+#[inline(always)]
+fn remainders((a, b): (f64, f64), (c, d): (f64, f64)) -> (f64, f64) {
+    let (least, most) = (a / d, b / c);
+    let whole = least.floor();
+    // The comparisons are strict because a quotient may have been rounded to a whole number.
+    if (whole < least || whole == 0.0) && most < whole + 1.0 {
+        (a - whole * d - b * RELATIVE, b - whole * c + b * RELATIVE)
+    } else {
+        (0.0, min(b, d))
+    }
+}
+
 /// What a fold of no terms gives.
 pub(super) fn identity(fold: Fold) -> Lanes {
     [match fold {
-        Fold::Sum | Fold::DecimalSum => -0.0,
+        Fold::Sum | Fold::EnclosedSum(_) => -0.0,
         Fold::Min => f64::INFINITY,
         Fold::Max => f64::NEG_INFINITY,
     }; ZONE_ROWS]
@@ -140,7 +160,7 @@ pub(super) fn identity(fold: Fold) -> Lanes {
 #[inline]
 fn folded(fold: Fold, total: &Lanes, a: &Lanes) -> Lanes {
     match fold {
-        Fold::Sum | Fold::DecimalSum => lanes(|lane| total[lane] + a[lane]),
+        Fold::Sum | Fold::EnclosedSum(_) => lanes(|lane| total[lane] + a[lane]),
         Fold::Min => lanes(|lane| if a[lane].is_nan() { a[lane] } else { min(a[lane], total[lane]) }),
         Fold::Max => lanes(|lane| if a[lane].is_nan() { a[lane] } else { max(a[lane], total[lane]) }),
     }
@@ -192,9 +212,6 @@ impl Intervals {
     }
 
     pub(super) fn unary(&self, function: Unary) -> Intervals {
-        /// More than the relative error of a few roundings, and than that of a quotient of decimals near zero.
-        const RELATIVE: f64 = 4.0 * f64::EPSILON;
-        const ABSOLUTE: f64 = 2e-18;
         let Intervals { lows, highs } = self;
         let magnitudes = |lane: usize| (max(max(lows[lane], -highs[lane]), 0.0), max(-lows[lane], highs[lane]));
         let widened = |margin: fn(f64) -> f64| {
@@ -205,7 +222,7 @@ impl Intervals {
         };
         match function {
             Unary::Negate => Intervals { lows: unary(function, highs), highs: unary(function, lows) },
-            Unary::Floor | Unary::Ceiling | Unary::Round => {
+            Unary::Floor | Unary::Ceiling | Unary::Round | Unary::Truncate | Unary::ToFloat => {
                 Intervals { lows: unary(function, lows), highs: unary(function, highs) }
             }
             Unary::Abs => Intervals::new(|lane| {
@@ -217,7 +234,10 @@ impl Intervals {
                 (least * least, most * most, most)
             }),
             Unary::NearDecimal => widened(|bound| bound.abs() * RELATIVE + ABSOLUTE),
-            Unary::NearKey => widened(|_| 1.0),
+            Unary::NearInteger => {
+                widened(|bound| if bound.abs() < EXACT_INTEGERS as f64 { 0.0 } else { bound.abs() * RELATIVE })
+            }
+            Unary::NearKey => widened(|bound| if bound.abs() < EXACT_KEYS { 1.0 } else { f64::NAN }),
         }
     }
 
@@ -251,8 +271,17 @@ impl Intervals {
                     let rest = calculate(op, a, c);
                     return (rest, rest, rest);
                 }
-                let most = max(-c, d);
-                (max(min(a, 0.0), -most), min(max(b, 0.0), most), b - a + doubt(c, d))
+                // The remainder has the sign of the dividend, and the sign of the divisor does not matter.
+                let divisors = (min(c.abs(), d.abs()), max(-c, d));
+                let (low, high) = if a >= 0.0 {
+                    remainders((a, b), divisors)
+                } else if b <= 0.0 {
+                    let (least, most) = remainders((-b, -a), divisors);
+                    (-most, -least)
+                } else {
+                    (max(a, -divisors.1), min(b, divisors.1))
+                };
+                (low, high, (high - low) + (b - a) + doubt(c, d))
             }),
         }
     }
@@ -261,7 +290,7 @@ impl Intervals {
     pub(super) fn fold_in(&mut self, fold: Fold, within: Truth, term: &Intervals) {
         let with = match fold {
             Fold::Sum => self.binary(ArithmeticOp::Add, term),
-            Fold::DecimalSum => self.binary(ArithmeticOp::Add, term).unary(Unary::NearDecimal),
+            Fold::EnclosedSum(near) => self.binary(ArithmeticOp::Add, term).unary(near),
             Fold::Min | Fold::Max => {
                 Intervals { lows: folded(fold, &self.lows, &term.lows), highs: folded(fold, &self.highs, &term.highs) }
             }

@@ -4,8 +4,8 @@ use super::super::formula::{ALWAYS, Conditions, Fold, NEVER, Term, Unary};
 use super::values::{Earlier, Operand, Values};
 use super::{Context, Specialised, Specialiser, Stop, lenient};
 use crate::index::table::{Measure, Part, is_search};
-use crate::library::{self, Atomic, Item, Sequence};
-use crate::xpath::ast::{ArithmeticOp, Function};
+use crate::library::{self, Atomic, AtomicType, Item, Sequence};
+use crate::xpath::ast::Function;
 use crate::xpath::evaluate::number;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -136,7 +136,20 @@ impl<'d> Specialiser<'_, 'd> {
     ) -> Specialised<Values<'d>> {
         match (arguments, unary(function)) {
             ([Some(number @ Operand::Number(..))], Some(function)) => return self.function(function, number),
-            ([Some(number @ Operand::Number(..))], _) if function == Function::Number => return self.promoted(number),
+            ([Some(number @ Operand::Number(..))], _) if function == Function::Number => {
+                return self.cast(number, AtomicType::Double);
+            }
+            ([Some(Operand::Number(term, measure)), precision @ ..], _)
+                if matches!(function, Function::Round | Function::RoundHalfToEven) =>
+            {
+                return match precision {
+                    [] => self.rounded((*term, *measure), 0),
+                    [Some(Operand::Known(Item::Atomic(Atomic::Integer(digits))))] => {
+                        self.rounded((*term, *measure), *digits)
+                    }
+                    _ => Err(Stop::Opaque),
+                };
+            }
             ([Some(Operand::Text(column)), other] | [other, Some(Operand::Text(column))], _) if is_search(function) => {
                 let text = match other {
                     None => Atomic::String("".into()),
@@ -175,40 +188,5 @@ impl<'d> Specialiser<'_, 'd> {
             distinct.push(earlier.first(self.formula, *has_item), value.into());
         }
         Ok(distinct)
-    }
-
-    /// `sum`, `avg`, `min` or `max` of XPath 3.1, of doubles or of decimals.
-    fn aggregate(&mut self, function: Function, items: &Values<'d>) -> Specialised<Values<'d>> {
-        let (mut terms, mut fails) = (Vec::new(), Conditions::from_slice(&[items.fails]));
-        let (mut has_doubles, mut has_decimals) = (false, false);
-        for (has_item, operand) in &items.items {
-            match self.arithmetic_operand(operand)? {
-                None => fails.push(*has_item),
-                Some((_, Measure::Key(_))) => return Err(Stop::Opaque),
-                Some(number) => {
-                    *(if number.1 == Measure::Double { &mut has_doubles } else { &mut has_decimals }) = true;
-                    terms.push((*has_item, self.enclosed(number)));
-                }
-            }
-        }
-        if has_doubles && has_decimals {
-            return Err(Stop::Opaque);
-        }
-        let measure = if has_decimals { Measure::Decimal } else { Measure::Double };
-        let fold = match function {
-            Function::Min => Fold::Min,
-            Function::Max => Fold::Max,
-            _ if has_decimals => Fold::DecimalSum,
-            _ => Fold::Sum,
-        };
-        let mut total = self.formula.fold(fold, terms);
-        if function == Function::Avg {
-            let count = self.formula.count(items.conditions());
-            total = self.formula.binary(ArithmeticOp::Divide, total, count);
-            total = self.enclosed((total, measure));
-        }
-        let mut values = Values::alternatives(self.formula.junction(true, fails));
-        values.push(items.exists(self.formula), Operand::Number(total, measure));
-        Ok(if function == Function::Sum { values.or_else(self.formula, Atomic::Integer(0).into()) } else { values })
     }
 }

@@ -143,9 +143,8 @@ impl<'d> Specialiser<'_, 'd> {
 
     fn compare_numbers(&mut self, op: CompareOp, a: Number, b: Number) -> Specialised<Condition> {
         let (a, b) = match (a.1, b.1) {
-            (Measure::Key(_), _) | (_, Measure::Key(_)) if a.1 != b.1 => return Err(Stop::Opaque),
-            (Measure::Double, _) | (_, Measure::Double) => (a.0, b.0),
-            _ => (self.enclosed(a), self.enclosed(b)),
+            (Measure::Key(left), Measure::Key(right)) if left == right => (a.0, b.0),
+            _ => self.of_common_type(a, b)?.0,
         };
         Ok(self.formula.compare(op, a, b))
     }

@@ -4,11 +4,13 @@
 //! true and for where it is false; the rows in neither are those for which a dynamic error makes it unknown. Each case
 //! here mirrors one in `xpath/evaluate`.
 
+mod aggregates;
 mod calls;
 mod comparisons;
 mod failures;
 mod numbers;
 mod paths;
+mod times;
 mod values;
 
 use super::formula::{ALWAYS, Condition, Conditions, Formula, NEVER, OPAQUE, Source, Term};
@@ -346,6 +348,9 @@ impl<'s, 'd> Specialiser<'s, 'd> {
                 values.are_alternatives = false;
                 self.sort_nodes(&mut values.items)?;
                 values
+            }
+            (set @ (Expr::Intersect(..) | Expr::Except(..)), [a, b]) => {
+                return self.restricted(a, b, matches!(set, Expr::Intersect(..)), context);
             }
             (step @ (Expr::Each(..) | Expr::Map(..)), [a, b]) => {
                 return self.map(a, b, matches!(step, Expr::Each(..)), context);

@@ -1,7 +1,7 @@
 //! Arithmetic of both languages, casts and order keys.
 //!
-//! Doubles are computed as the exact evaluator computes them. Arithmetic on decimals is enclosed between doubles, so
-//! that only the rows within rounding of a bound have to be verified.
+//! Doubles are computed as the exact evaluator computes them. Arithmetic on integers and decimals is enclosed between
+//! doubles, so that only the rows within rounding of a bound have to be verified.
 
 use super::super::formula::{Conditions, NEVER, Term, Unary};
 use super::values::{Operand, Values};
@@ -12,13 +12,13 @@ use crate::library::{self, Atomic, AtomicType, Outcome};
 use crate::xpath::ast::{ArithmeticOp, CompareOp, Expr, Type};
 use crate::xpath::evaluate::number::to_number;
 
-/// The order key of one day.
-const DAY: f64 = 2.0 * 86_400_000.0;
+/// Rounding to more digits before or behind the point is left to the exact evaluator.
+const MAX_PRECISION: u64 = 15;
 
 /// A double for each row, and the type of the values that it stands for.
 pub(super) type Number = (Term, Measure);
 
-fn of_number<'d>((term, measure): Number) -> Values<'d> {
+pub(super) fn of_number<'d>((term, measure): Number) -> Values<'d> {
     Values::single(Operand::Number(term, measure), NEVER)
 }
 
@@ -67,8 +67,7 @@ impl<'d> Specialiser<'_, 'd> {
                 }
                 self.for_items(&a, |this, operand| match operand {
                     Operand::Known(item) => of_outcome(library::cast(&this.atom(item)?, to)),
-                    _ if to == AtomicType::Double => this.promoted(operand),
-                    _ => Err(Stop::Opaque),
+                    _ => this.cast(operand, to),
                 })
             }
             (Expr::Key(kind, is_general, _), [a]) => {
@@ -197,19 +196,72 @@ impl<'d> Specialiser<'_, 'd> {
         if measure == Measure::Decimal { self.formula.unary(Unary::NearDecimal, term) } else { term }
     }
 
-    /// A number that differs between rows, as a double.
-    pub(super) fn promoted(&mut self, operand: &Operand<'d>) -> Specialised<Values<'d>> {
-        match operand {
-            Operand::Number(_, Measure::Key(_)) | Operand::Known(_) | Operand::Text(_) => Err(Stop::Opaque),
-            Operand::Number(term, _) => Ok(of_number((*term, Measure::Double))),
+    /// A number as the nearest `xs:float`.
+    fn float(&mut self, number: Number) -> Term {
+        let term = self.enclosed(number);
+        self.formula.unary(Unary::ToFloat, term)
+    }
+
+    /// Two numbers, promoted to the type in which they are compared or combined, and that type.
+    pub(super) fn of_common_type(&mut self, a: Number, b: Number) -> Specialised<((Term, Term), Measure)> {
+        Ok(match (a.1, b.1) {
+            (Measure::Key(_), _) | (_, Measure::Key(_)) => return Err(Stop::Opaque),
+            (Measure::Double, _) | (_, Measure::Double) => ((a.0, b.0), Measure::Double),
+            (Measure::Float, _) | (_, Measure::Float) => ((self.float(a), self.float(b)), Measure::Float),
+            (Measure::Integer, Measure::Integer) => ((a.0, b.0), Measure::Integer),
+            _ => ((self.enclosed(a), self.enclosed(b)), Measure::Decimal),
+        })
+    }
+
+    /// A number that differs between rows, cast to a numeric type.
+    pub(super) fn cast(&mut self, operand: &Operand<'d>, to: AtomicType) -> Specialised<Values<'d>> {
+        let &Operand::Number(term, from) = operand else { return Err(Stop::Opaque) };
+        let number = match (from, to) {
+            (Measure::Key(_), _) => return Err(Stop::Opaque),
+            (_, AtomicType::Double) => return Ok(of_number((term, Measure::Double))),
+            (_, AtomicType::Float) => return Ok(of_number((self.float((term, from)), Measure::Float))),
+            (_, AtomicType::Integer) => {
+                let term = self.enclosed((term, from));
+                let whole = self.formula.unary(Unary::Truncate, term);
+                (self.formula.unary(Unary::NearInteger, whole), Measure::Integer)
+            }
+            (Measure::Integer | Measure::Decimal, AtomicType::Decimal) => (term, from),
+            (Measure::Double, AtomicType::Decimal) => (self.formula.unary(Unary::NearDecimal, term), Measure::Decimal),
+            _ => return Err(Stop::Opaque),
+        };
+        let mut values = of_number(number);
+        if matches!(from, Measure::Float | Measure::Double) {
+            let magnitude = self.formula.unary(Unary::Abs, term);
+            let is_finite = self.formula.compare(CompareOp::Less, magnitude, Term::Known(f64::INFINITY));
+            values.fails = self.formula.not(is_finite);
         }
+        Ok(values)
+    }
+
+    /// A number that differs between rows, rounded to so many fraction digits. The bounds allow a half to go either way.
+    pub(super) fn rounded(&mut self, (term, measure): Number, precision: i64) -> Specialised<Values<'d>> {
+        if matches!(measure, Measure::Float | Measure::Key(_)) || precision.unsigned_abs() > MAX_PRECISION {
+            return Err(Stop::Opaque);
+        }
+        let power = Term::Known(10_u64.pow(precision.unsigned_abs() as u32) as f64);
+        let (there, back) = match precision < 0 {
+            true => (ArithmeticOp::Divide, ArithmeticOp::Multiply),
+            false => (ArithmeticOp::Multiply, ArithmeticOp::Divide),
+        };
+        let term = self.enclosed((term, measure));
+        let units = self.formula.binary(there, term, power);
+        let units = self.formula.unary(Unary::NearDecimal, units);
+        let units = self.formula.unary(Unary::Round, units);
+        let result = self.formula.binary(back, units, power);
+        Ok(of_number((self.formula.unary(Unary::NearDecimal, result), measure)))
     }
 
     /// A numeric function of XPath 3.1 of a number that differs between rows.
     pub(super) fn function(&mut self, function: Unary, operand: &Operand<'d>) -> Specialised<Values<'d>> {
-        let &Operand::Number(term, measure @ (Measure::Integer | Measure::Decimal | Measure::Double)) = operand else {
+        let &Operand::Number(term, measure) = operand else { return Err(Stop::Opaque) };
+        if matches!(measure, Measure::Key(_)) {
             return Err(Stop::Opaque);
-        };
+        }
         let term = self.enclosed((term, measure));
         let term = match (function, measure) {
             // An integer has no negative zero.
@@ -227,56 +279,37 @@ impl<'d> Specialiser<'_, 'd> {
         let (Some(a), Some(b)) = (self.arithmetic_operand(a)?, self.arithmetic_operand(b)?) else {
             return Ok(Values::uniform(None));
         };
+        let is_whole = op == library::ArithmeticOp::IntegerDivide;
         let op = match op {
             library::ArithmeticOp::Add => ArithmeticOp::Add,
             library::ArithmeticOp::Subtract => ArithmeticOp::Subtract,
             library::ArithmeticOp::Multiply => ArithmeticOp::Multiply,
-            library::ArithmeticOp::Divide => ArithmeticOp::Divide,
+            library::ArithmeticOp::Divide | library::ArithmeticOp::IntegerDivide => ArithmeticOp::Divide,
             library::ArithmeticOp::Modulo => ArithmeticOp::Modulo,
-            library::ArithmeticOp::IntegerDivide => return Err(Stop::Opaque),
         };
-        match (a.1, b.1) {
-            (Measure::Key(left), Measure::Key(right)) => self.temporal(op, (a.0, left), (b.0, right)).map(of_number),
-            (Measure::Key(_), _) | (_, Measure::Key(_)) => Err(Stop::Opaque),
-            (Measure::Double, _) | (_, Measure::Double) => {
-                Ok(of_number((self.formula.binary(op, a.0, b.0), Measure::Double)))
-            }
-            measures => {
-                let (a, b) = (self.enclosed(a), self.enclosed(b));
-                let result = self.formula.binary(op, a, b);
-                let mut values = of_number(match (op, measures) {
-                    // Adding zero takes the sign from a zero.
-                    (ArithmeticOp::Modulo, (Measure::Integer, Measure::Integer)) => {
-                        (self.formula.binary(ArithmeticOp::Add, result, Term::Known(0.0)), Measure::Integer)
-                    }
-                    _ => (self.formula.unary(Unary::NearDecimal, result), Measure::Decimal),
-                });
-                if matches!(op, ArithmeticOp::Divide | ArithmeticOp::Modulo) {
-                    values.fails = self.formula.compare(CompareOp::Equal, b, Term::Known(0.0));
-                }
-                Ok(values)
-            }
+        if !is_whole && [a.1, b.1].iter().any(|measure| matches!(measure, Measure::Key(_))) {
+            return self.temporal(op, a, b);
         }
-    }
-
-    /// A sum or a difference of dates, times and durations, by their order keys.
-    fn temporal(&mut self, op: ArithmeticOp, a: (Term, KeyKind), b: (Term, KeyKind)) -> Specialised<Number> {
-        use ArithmeticOp::{Add, Divide, Multiply, Subtract};
-        use KeyKind::{Date, DateTime, DayTime};
-        let (term, kind) = match (op, a.1, b.1) {
-            (Subtract, left, right) if left == right => (self.formula.binary(op, a.0, b.0), DayTime),
-            (Add | Subtract, DateTime | DayTime, DayTime) => (self.formula.binary(op, a.0, b.0), a.1),
-            (Add, DayTime, Date | DateTime) => return self.temporal(op, b, a),
-            (Add | Subtract, Date, DayTime) => {
-                // The result is a date, so its time of day is cut off.
-                let days = self.formula.binary(Divide, b.0, Term::Known(if op == Add { DAY } else { -DAY }));
-                let days = self.formula.unary(Unary::Floor, days);
-                let shift = self.formula.binary(Multiply, days, Term::Known(DAY));
-                (self.formula.binary(Add, a.0, shift), Date)
+        let ((a, b), measure) = self.of_common_type(a, b)?;
+        let result = self.formula.binary(op, a, b);
+        let (result, measure) = match (measure, op) {
+            (Measure::Double, _) => (result, measure),
+            (Measure::Float, _) => (self.formula.unary(Unary::ToFloat, result), measure),
+            (Measure::Decimal, _) | (_, ArithmeticOp::Divide) => {
+                (self.formula.unary(Unary::NearDecimal, result), Measure::Decimal)
             }
-            _ => return Err(Stop::Opaque),
+            _ => (self.formula.unary(Unary::NearInteger, result), measure),
         };
-        Ok((term, Measure::Key(kind)))
+        let mut values = match is_whole {
+            true => self.cast(&Operand::Number(result, measure), AtomicType::Integer)?,
+            false => of_number((result, measure)),
+        };
+        if matches!(measure, Measure::Integer | Measure::Decimal)
+            && matches!(op, ArithmeticOp::Divide | ArithmeticOp::Modulo)
+        {
+            values.fails = self.formula.compare(CompareOp::Equal, b, Term::Known(0.0));
+        }
+        Ok(values)
     }
 
     /// The order key of an item, which is only ever compared with a constant.

@@ -110,6 +110,27 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(())
     }
 
+    /// `a intersect b` if the nodes of `b` `are_kept`, else `a except b`.
+    pub(super) fn restricted(
+        &mut self,
+        a: &Part,
+        b: &Part,
+        are_kept: bool,
+        context: &Context<'d>,
+    ) -> Specialised<Values<'d>> {
+        let (mut nodes, mut others) = (self.values(a, context)?, self.values(b, context)?);
+        self.sort_nodes(&mut nodes.items)?;
+        self.sort_nodes(&mut others.items)?;
+        self.charge((nodes.items.len() + others.items.len()) as u64)?;
+        let mut values = Values::sequence(self.formula.or(nodes.fails, others.fails));
+        for (has_node, node) in nodes.items {
+            let place = others.items.binary_search_by_key(&node_of(&node).ok(), |(_, other)| node_of(other).ok());
+            let stays = self.formula.is(are_kept, place.map_or(NEVER, |at| others.items[at].0));
+            values.push(self.formula.and(has_node, stays), node);
+        }
+        Ok(values)
+    }
+
     /// The contexts of all items of a sequence; position and size are counted only if `are_counted`.
     fn contexts(&mut self, items: &Items<'d>, are_counted: bool) -> Specialised<Vec<Context<'d>>> {
         let mut contexts: Vec<Context<'d>> =
@@ -180,7 +201,17 @@ impl<'d> Specialiser<'_, 'd> {
             values.append(self.formula, has_item, more, &mut fails);
         }
         if is_step && values.items.iter().any(|(_, operand)| node_of(operand).is_ok()) {
-            self.sort_nodes(&mut values.items)?;
+            // The last step of a path has to give only nodes, or only atomic values.
+            let (mut nodes, atoms): (Items<'d>, Items<'d>) =
+                values.items.drain(..).partition(|(_, operand)| node_of(operand).is_ok());
+            let has_atoms = self.formula.junction(true, atoms.iter().map(|(has_item, _)| *has_item));
+            if has_atoms != NEVER {
+                let has_nodes = self.formula.junction(true, nodes.iter().map(|(has_item, _)| *has_item));
+                fails.push(self.formula.and(has_nodes, has_atoms));
+            }
+            self.sort_nodes(&mut nodes)?;
+            nodes.extend(atoms);
+            values.items = nodes;
         }
         values.fails = self.formula.junction(true, fails);
         Ok(values)
