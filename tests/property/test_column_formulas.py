@@ -124,6 +124,7 @@ _MODERN: Grammar = {
         "({quantifier} $v in tokenize(@w, 'c') satisfies $v {op} #w)",
         "(let $v := p[. > #z] return $v[1] > #z and ../s[@v = $v])",
         "exists({number})",
+        "exists({duration})",
     ],
     "whole": [
         "{aggregate}({nodes}/@v) {op} #z",
@@ -258,3 +259,11 @@ def test_numbers_of_every_type_are_judged_without_evaluating_rows(form: str) -> 
         assert not broker.register_many(rows).refused
     assert sorted(fast.match(document)) == sorted(naive.match(document))
     assert fast.stats()["columnar_rows"] > 20 * fast.stats()["verified_rows"]
+
+
+@pytest.mark.parametrize(("factor", "matches"), [("2", 50), ("NaN", 0), ("INF", 0)])
+def test_a_duration_that_cannot_be_scaled_does_not_exist(factor: str, matches: int) -> None:
+    queries = [f"/r[exists(xs:dayTimeDuration('PT{hours}H') * @v)]" for hours in range(1, 51)]
+    broker = Broker()
+    broker.register_many([{"id": query, "query": query, "language": "xpath3"} for query in queries])
+    assert len(broker.match_batch([f"<r v='{factor}'/>"]).ids()[0]) == matches

@@ -10,6 +10,8 @@ use crate::library::key::{self, KeyKind};
 pub const EXACT_INTEGERS: u64 = 1 << 53;
 /// Order keys below this can be added several times without rounding. It is beyond the year 9999.
 pub const EXACT_KEYS: f64 = (1_u64 << 49) as f64;
+/// The [cost](Atomic::read_bytes) of a number of 120 to 270 digits. Doubles have that range, and an overflow is far away.
+const MAX_BIG_BYTES: usize = 4096;
 
 /// The type of a value that a double stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +37,8 @@ impl Measure {
                 return Some((*integer as f64, Measure::Integer));
             }
             Atomic::Integer(_) | Atomic::Decimal(_) => return Some((value.to_number(), Measure::Decimal)),
-            Atomic::BigInteger(_) | Atomic::BigDecimal(_) => {
-                return Some((value.to_number(), Measure::Decimal)).filter(|(number, _)| number.is_normal());
+            Atomic::BigInteger(_) | Atomic::BigDecimal(_) if value.read_bytes() <= MAX_BIG_BYTES => {
+                return Some((value.to_number(), Measure::Decimal));
             }
             Atomic::Float(float) => return Some((f64::from(*float), Measure::Float)),
             Atomic::Double(double) => return Some((*double, Measure::Double)),

@@ -35,7 +35,10 @@ impl<'d> Specialiser<'_, 'd> {
                 let factor = self.enclosed(b);
                 let scaled = self.formula.binary(op, a.0, factor);
                 let scaled = self.formula.unary(Unary::NearDecimal, scaled);
-                (self.formula.unary(Unary::NearKey, scaled), a.1)
+                let key = self.formula.unary(Unary::NearKey, scaled);
+                // Where scaling may fail, nothing is known of the key, so that this comparison is open.
+                let fails = self.formula.compare(CompareOp::GreaterEqual, key, Term::Known(f64::INFINITY));
+                return Ok(Values { fails, ..of_number((key, a.1)) });
             }
             (Divide, Key(DayTime), Key(DayTime)) => {
                 let quotient = self.formula.binary(op, a.0, b.0);
