@@ -128,7 +128,7 @@ $(SPARK_CLASSES): $(VENV)/.created | $(VENV)/.developing
 
 # Pytest compiles each test module when it first collects it. Otherwise all workers would do so at the same time.
 # A module that cannot be loaded is reported by the tests, which then still run the others.
-collect: install
+collect: install ## compile the test modules, as `make test` does before its workers start
 	$(call timed,collecting tests) $(PYTEST) --collect-only --quiet --quiet --quiet >$(REPORTS)/$@.log || true
 
 # Much of the release build uses one core, and many tests wait, so the stages overlap.

@@ -60,7 +60,8 @@ def test_json_lines_have_the_fields_of_every_parsed_document(more: list[str]) ->
 
 
 @pytest.mark.parametrize("more", [[], ["--nodes"]])
-def test_the_terminal_shows_fields_without_subscriptions(more: list[str]) -> None:
+def test_the_terminal_shows_fields_without_subscriptions(more: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "200")  # a narrow table would fold the values
     result = match(*FIELDS, "-f", "ratio:float=0.1", "-f", "lost=/order/who", *more, "in")
     assert result.exit_code == codes.FOUND
     assert all(text in result.stdout for text in ("Müller", LARGE, '["2026-05-04"]', "0.1", "null"))

@@ -62,7 +62,7 @@ def _declaring(levels: int) -> str:
 
 @_case
 def contains_and_not() -> Case:
-    """Each filter is a candidate for one element, and has to be looked at one by one."""
+    """Each filter is a candidate for one element, which its second condition rules out."""
     elements = "".join(f"<a k='{i}'>y{i}</a>" for i in range(3_000))
     return Case((f'//a[contains(., "y{i}") and not(@k = {i})]' for i in range(100_000)), f"<r>{elements}</r>")
 
@@ -79,6 +79,20 @@ def unequal_to_one() -> Case:
     """The same where no element passes the test, so that all are looked at."""
     elements = "".join(f"<a><b>1</b><c>{i}</c></a>" for i in range(3_000))
     return Case((f"//a[b != 1 and c < {i}]" for i in range(50_000)), f"<r>{elements}</r>")
+
+
+@_case
+def unpruned_columns() -> Case:
+    """No zone map rules out a remainder, so the columns are scanned whole for each element."""
+    elements = "".join(f"<a><b>{i}.5</b></a>" for i in range(30_000))
+    return Case((f"//a[b mod {i + 2} = 1]" for i in range(50_000)), f"<r>{elements}</r>")
+
+
+@_case
+def row_by_row() -> Case:
+    """Each filter is evaluated on its own, on every element."""
+    elements = "".join(f"<a k='{i}'>y{i}</a>" for i in range(3_000))
+    return Case((f'//a[substring-after(., "y{i}") = concat(@k, "z")]' for i in range(20_000)), f"<r>{elements}</r>")
 
 
 @_case

@@ -31,7 +31,7 @@ def test_a_single_document_takes_five_statements_and_no_new_connection(tmp_path,
     assert not (tmp_path / "data" / "sardonyx.db-wal").exists()  # the last connection removes it
 
 
-@pytest.mark.parametrize(("copies", "writes"), [(1, [40]), (300, [9, 9, 9, 9, 4])])
+@pytest.mark.parametrize(("copies", "writes"), [(1, [40]), (300, [7, 7, 7, 7, 7, 5])])  # 7 results exceed 2 MiB
 def test_with_tenants_matches_are_written_when_their_results_are_large(tmp_path, monkeypatch, copies, writes):
     site, written, let_wait = Site(tmp_path, None), [], publishing.let_wait
 

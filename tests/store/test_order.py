@@ -113,7 +113,7 @@ def test_waiting_documents_are_read_a_few_megabytes_at_a_time(start: Start) -> N
     way = start(Way, SOON)
     way.register(("z", "/a"))
     way.publish(*(Document(name, "<a/>") for name in "12345"))
-    spy = patch.object(Broker, "match_batch", autospec=True, side_effect=Broker.match_batch)
+    spy = patch.object(Broker, "_match", autospec=True, side_effect=Broker._match)
     with patch("sardonyx.store.waiting._BYTES", 8), spy as match:
         assert received(way) == "12345"
     assert [len(call.args[1]) for call in match.call_args_list] == [2, 2, 1]

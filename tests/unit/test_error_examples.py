@@ -45,6 +45,7 @@ ELSEWHERE = {
     "missing_extra": "see test_the_missing_extra_is_named below",
     "duplicate_id": "never raised, only among the refused of many: see test_repeats",
     "cost_limit": "see test_cost_limit below",
+    "cast": "never raised, only among the errors of fields: see test_fields",
     "capacity": "four thousand million subscriptions would be needed",
     "late_document": "only documents of joins: see test_joins",
     "future_timestamp": "only documents of joins: see test_join_time",
