@@ -29,7 +29,7 @@ BENCHMARKS = {
     "xpush": "bushy queries over protein entries (Gupta and Suciu 2003): states, hits and options of the XPush machine",
     "transformations": "FLWR expressions (Diao and Franklin 2003): what sharing brings; beside Saxon",
     "joins": "joins of pairs of documents (Hong et al. 2007): queries, equalities, leaves, feeds; beside their SQL",
-    "shapes": "many subscriptions of one shape that do not match: 72 shapes, each against the bare parse",
+    "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
     "plan_shapes": "10,000 transformations or joins that differ in their thresholds, against the bare parse",
     "parsing": "bare parsing, beside expat and libxml2",
     "dumps": "splitting gzipped dumps of 100 MB and 1 GB; refusing archives past the limits",

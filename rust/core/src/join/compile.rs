@@ -2,7 +2,7 @@
 
 use super::bounds::{Bound, Dimension};
 use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
-use super::paths::{PathId, Paths, join};
+use super::paths::{Bounds, PathId, Paths, join};
 use super::query::{Held, Output, QueryKey, Side};
 use super::reduce::{Reduced, reduce};
 use crate::xpath::error::XPathError;
@@ -78,7 +78,7 @@ impl<'q> Blocks<'q> {
         let reduced = &self.reduced[number];
         let stream = self.query.blocks[number].stream.as_deref().map(Arc::from).or_else(|| self.stream.cloned());
         // Parsed before anything is counted: what fails leaves nothing behind.
-        let mut interned: Vec<((PathId, Vec<i64>), PathId)> = Vec::with_capacity(reduced.nodes.len());
+        let mut interned: Vec<((PathId, Bounds), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut whole: Vec<String> = Vec::with_capacity(reduced.nodes.len());
         for node in &reduced.nodes {
             whole.push(match node.parent {

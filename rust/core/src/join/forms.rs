@@ -3,6 +3,7 @@
 use super::parts::{Definition, DefinitionId, SourceKind};
 use super::paths::CompiledPath;
 use super::population::Population;
+use super::query::Subscription;
 use crate::xpath::ast::{CompareOp, Constant, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::query_text;
 use foldhash::fast::FixedState;
@@ -10,9 +11,9 @@ use std::hash::{BuildHasher, Hash, Hasher};
 
 impl Population {
     /// The hashes of a join's crowd and of its variant. A document has to be searched for each variant of a crowd, or
-    /// for a large part of them. `None` if the join has no such constants, or is not there.
-    pub(super) fn linear_form(&self, id: &str) -> Option<(u64, u64)> {
-        let queries = self.find(id)?.steps.iter().map(|step| &self.queries()[*step]);
+    /// for a large part of them. `None` if the join has no such constants.
+    pub(super) fn linear_form(&self, subscription: &Subscription) -> Option<(u64, u64)> {
+        let queries = subscription.steps.iter().map(|step| &self.queries()[*step]);
         let [mut crowd, mut variant] = [(); 2].map(|()| FixedState::default().build_hasher());
         let mut is_linear = false;
         for id in queries.flat_map(|query| query.left.nodes.iter().chain(&query.right.nodes)) {
@@ -20,10 +21,10 @@ impl Population {
             let SourceKind::Pattern { stream, .. } = &self.parts().sources[definition.key.source].kind else {
                 continue;
             };
-            if !self.way_to(definition).any(has_own_constants) {
+            if !self.way_to(definition).any(CompiledPath::has_own_constants) {
                 continue;
             }
-            if let Some(of_filter) = self.crowd_of_filter(*id) {
+            if let Some(of_filter) = definition.is_listed.then(|| self.crowd_of_filter(*id)).flatten() {
                 of_filter.hash(&mut crowd);
             } else if !unselective(self.paths().get(definition.key.path)).is_empty() {
                 self.way_to(definition).for_each(|path| self.selective_text(path).hash(&mut crowd));
@@ -60,11 +61,6 @@ impl Population {
         unselective(path).into_iter().for_each(|slot| constants[slot as usize] = ConstantRef::Number(0.0));
         query_text(path.query(), &constants, self.paths().symbols(), None)
     }
-}
-
-/// Whether a path has other constants than its thresholds.
-fn has_own_constants(path: &CompiledPath) -> bool {
-    path.parts().2.len() > path.thresholds.len()
 }
 
 /// The slots of the constants that most values pass, and that are no thresholds: the operands of `!=` and of an order, the

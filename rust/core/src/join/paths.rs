@@ -6,6 +6,7 @@ use crate::xpath::ast::{Cell, Constant, ConstantRef, Expr, ExprId, NONE, PathSta
 use crate::xpath::display::query_text;
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::{Parser, StaticContext};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Number of a path.
@@ -36,6 +37,11 @@ impl CompiledPath {
         (&self.cells, self.root, &self.constants)
     }
 
+    /// Whether it has other constants than its thresholds.
+    pub(super) fn has_own_constants(&self) -> bool {
+        self.constants.len() > self.thresholds.len()
+    }
+
     /// Its constants, with thresholds that have these bounds.
     pub fn constants(&self, bounds: &[i64]) -> Vec<ConstantRef<'_>> {
         let mut constants: Vec<ConstantRef<'_>> = self.constants.iter().map(Constant::as_ref).collect();
@@ -45,6 +51,9 @@ impl CompiledPath {
         constants
     }
 }
+
+/// The bounds of a path's thresholds.
+pub type Bounds = SmallVec<[i64; 2]>;
 
 /// Prefixes and their namespaces.
 type Bindings = Vec<(Box<str>, Box<str>)>;
@@ -56,12 +65,13 @@ pub struct Paths {
     compiled: SharedSlab<CompiledPath>,
     by_text: SharedMap<Arc<str>, PathId>,
     /// As written, together with the namespaces it was written with: most are met many times.
-    as_written: SharedMap<(u32, Box<str>), PathId>,
+    as_written: SharedMap<(u32, Box<str>), (PathId, Bounds)>,
     contexts: SharedMap<Bindings, u32>,
     /// A prefix for each namespace that subscriptions have named.
     prefixes: Vec<(String, String)>,
     /// Whether thresholds stay in the paths, like other constants.
     is_as_written: bool,
+    has_own_constants: bool,
 }
 
 impl Paths {
@@ -74,7 +84,7 @@ impl Paths {
     ///
     /// # Errors
     /// If it is no XPath 1.0 expression that the context admits.
-    pub fn intern(&mut self, text: &str, context: &StaticContext<'_>) -> Result<(PathId, Vec<i64>), XPathError> {
+    pub fn intern(&mut self, text: &str, context: &StaticContext<'_>) -> Result<(PathId, Bounds), XPathError> {
         let namespaces: Bindings =
             context.namespaces.iter().map(|(prefix, uri)| ((*prefix).into(), (*uri).into())).collect();
         let known = self.contexts.get(&namespaces).copied();
@@ -89,7 +99,7 @@ impl Paths {
         }
         let key = (context_number, Box::from(text));
         if let Some(known) = self.as_written.get(&key) {
-            return Ok((*known, Vec::new()));
+            return Ok(known.clone());
         }
         let mut parser = Parser::default();
         let parsed = parser.parse(text, context, &mut self.symbols)?;
@@ -98,7 +108,7 @@ impl Paths {
         } else {
             thresholds_of(parsed.query(), parsed.root, parsed.constants())
         };
-        let bounds: Vec<i64> = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
+        let bounds: Bounds = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
         let mut constants = parsed.constants().to_vec();
         thresholds.iter().for_each(|threshold| constants[threshold.slot as usize] = Constant::Number(0.0));
         let borrowed: Vec<ConstantRef<'_>> = constants.iter().map(Constant::as_ref).collect();
@@ -113,13 +123,17 @@ impl Paths {
                 thresholds: thresholds.into(),
                 text: canonical.clone(),
             });
+            self.has_own_constants |= self.compiled[id].has_own_constants();
             self.by_text.insert_mut(canonical, id);
             id
         });
-        if bounds.is_empty() {
-            self.as_written.insert_mut(key, id);
-        }
+        self.as_written.insert_mut(key, (id, bounds.clone()));
         Ok((id, bounds))
+    }
+
+    /// Whether any path has other constants than its thresholds.
+    pub(super) fn has_own_constants(&self) -> bool {
+        self.has_own_constants
     }
 
     /// A path.

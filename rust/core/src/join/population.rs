@@ -109,7 +109,7 @@ pub struct Population {
     matcher: Arc<Inverted>,
     crowds: Crowds,
     /// Subscriptions whose crowds are known only once their definitions have filters.
-    added: Vec<Arc<str>>,
+    added: Vec<SubscriptionId>,
 }
 
 /// The filters as they were when a population was changed last.
@@ -434,7 +434,9 @@ impl Population {
         };
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
-        self.added.push(id.clone());
+        if self.paths.has_own_constants() {
+            self.added.push(number);
+        }
         self.ids.insert_mut(id, number);
         Ok(())
     }
@@ -624,9 +626,10 @@ impl Population {
     pub fn settle(&mut self) {
         self.is_changing = false;
         self.list_definitions();
-        for id in std::mem::take(&mut self.added) {
-            if let Some((crowd, variant)) = self.linear_form(&id) {
-                self.crowds.insert(Member { crowd, variant, subscription: self.ids[&id] });
+        for subscription in std::mem::take(&mut self.added) {
+            // It may have been replaced in the same change.
+            if let Some((crowd, variant)) = self.subscriptions.get(subscription).and_then(|own| self.linear_form(own)) {
+                self.crowds.insert(Member { crowd, variant, subscription });
             }
         }
     }
