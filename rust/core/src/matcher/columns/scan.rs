@@ -4,11 +4,11 @@
 //! which only the zones are read. Interval arithmetic decides most lanes, and the scan descends into the others. It
 //! does not evaluate a condition again below a lane that has decided it.
 
-use super::formula::{ALWAYS, Condition, Formula, NEVER, OPAQUE, Operation, Source, Term, Test};
+use super::formula::{ALWAYS, Condition, Formula, NEVER, OPAQUE, Operation, Source, Term, Test, Unary};
 use super::lanes::{self, Intervals, Lanes, Mask, Truth};
 use crate::index::table::{Column, Constants, Series, Table};
 use crate::index::{Comparand, Comparands, ZONE_ROWS};
-use crate::xpath::ast::CompareOp;
+use crate::xpath::ast::{ArithmeticOp, CompareOp};
 use std::ops::Range;
 
 /// The work of a scan is counted in steps, of which so many cost what a unit of the budget does.
@@ -291,8 +291,15 @@ impl<'a> Scan<'_, 'a> {
     /// The operation of a term, paid for; none if the steps are spent, and then the visit's result is discarded.
     #[inline]
     fn operation(&mut self, number: u32, steps: u64) -> Option<Operation> {
-        self.spend(steps);
-        (self.steps_left > 0).then(|| self.formula.operations[number as usize].clone())
+        let operation = self.formula.operations[number as usize].clone();
+        // These are no vector instructions, but a call for each lane.
+        let calls = match operation {
+            Operation::Binary(ArithmeticOp::Modulo, ..) => 16 * BLOCK_STEPS,
+            Operation::Unary(Unary::Floor | Unary::Ceiling | Unary::Round | Unary::Truncate, _) => 4 * BLOCK_STEPS,
+            _ => 0,
+        };
+        self.spend(steps + calls);
+        (self.steps_left > 0).then_some(operation)
     }
 
     /// The values of an exact term at level 0.
