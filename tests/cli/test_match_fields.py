@@ -59,6 +59,12 @@ def test_json_lines_have_the_fields_of_every_parsed_document(more: list[str]) ->
     assert result.exit_code == codes.REFUSED
 
 
+def test_a_sum_of_decimals_is_exact_in_xpath3() -> None:
+    Path("sum.xml").write_text("<o><p>0.10</p><p>0.20</p></o>")
+    field = ["-f", "total:decimal(12,2)=sum(//p/xs:decimal(.))", "--field-language", "xpath3"]
+    assert lines(match(*field, "--json", "sum.xml").stdout)[0]["fields"] == {"total": Decimal("0.30")}
+
+
 @pytest.mark.parametrize("more", [[], ["--nodes"]])
 def test_the_terminal_shows_fields_without_subscriptions(more: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "200")  # a narrow table would fold the values

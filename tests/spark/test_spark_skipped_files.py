@@ -215,6 +215,19 @@ def test_what_tasks_skip_is_logged_on_the_driver(spark, tmp_path, caplog):
     assert warnings == [f"'{tmp_path}/in/other.xml' is skipped: it has no element 'order'"]
 
 
+def test_output_inside_the_source_is_named(spark, tmp_path):
+    def said(path, sink, checkpoint=None, **options) -> list[str]:
+        source = {"path": f"{tmp_path}/{path}", "options": options}
+        places = {"sink": f"{tmp_path}/{sink}", "checkpoint": checkpoint and f"{tmp_path}/{checkpoint}"}
+        settings = PipelineSettings(source=source, subscriptions="s.txt", **places)
+        return [each.split()[1] for each in lossy_options(spark, settings, is_new_stream=False)]
+
+    assert said("in", "in/out", "in/a/state") == ["sink", "checkpoint"]
+    assert said("in/", "in/../in/out", "state") == ["sink"]
+    assert said("in", "input") == said("in", "in/_out", "in/.state") == said("in/*.xml", "in/out") == []
+    assert said("in", "in/out", pathGlobFilter="*.xml") == said("in", "in/out", recursiveFileLookup=False) == []
+
+
 def test_options_that_lose_documents_are_named(spark):
     def said(is_new_stream=True, **source) -> str:
         settings = PipelineSettings(source=source, subscriptions="s.txt")

@@ -74,8 +74,8 @@ def test_an_invalid_query_is_logged_and_stops_nothing(start, kind, caplog):
     [
         "UPDATE subscription SET endpoint = 'second'",
         "DELETE FROM subscription WHERE subscription_id <> 'b'",
-        "INSERT INTO subscription (subscription_id, query, version, endpoint) VALUES ('a', '/a', 1, 'second') "
-        "ON CONFLICT (subscription_id) DO UPDATE SET endpoint = excluded.endpoint",
+        """INSERT INTO subscription (subscription_id, query, version, endpoint) VALUES ('a', '/a', 1, 'second')
+        ON CONFLICT (subscription_id) DO UPDATE SET endpoint = excluded.endpoint""",
     ],
     ids=["update", "delete", "upsert"],
 )

@@ -56,6 +56,10 @@ FIELD = click.option(
     help="Read a typed value from each document, such as 'total:decimal(12,2)=/order/total'. The default type is "
     "string; docs/reference/fields.md lists the others. May be repeated.",
 )  # fmt: skip
+FIELD_LANGUAGE = click.option(
+    "--field-language", type=click.Choice(["xpath", "xpath3"]), default="xpath", show_default=True,
+    help="The language of the fields' paths. With xpath3, sum(//price/xs:decimal(.)) is exact.",
+)  # fmt: skip
 OUTPUT = click.option(
     "-o", "--output", "table_path", type=click.Path(dir_okay=False, path_type=Path), callback=_table_path,
     metavar="FILE",

@@ -9,14 +9,14 @@ from contextlib import ExitStack
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any, Literal, get_args
 
 import click
 
 from sardonyx.broker import Broker
 from sardonyx.cli import codes, common
 from sardonyx.cli.documents import PROFILE, RECORD, load_profile, read_all, unwrapped, with_hints
-from sardonyx.cli.fields import FIELD, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
+from sardonyx.cli.fields import FIELD, FIELD_LANGUAGE, OUTPUT, OVERWRITE, check_not_read, python_rows, table_file
 from sardonyx.cli.joined import TIMESTAMP, Clock, Joiner
 from sardonyx.cli.match_output import JsonLines, NodeList, Outcome, ResultTable
 from sardonyx.errors import DocumentError, EvaluationError
@@ -48,6 +48,7 @@ _Batch = list[Document | DeadLetter]
 @click.option("--threads", type=click.IntRange(1, 1024), help="Threads to match with.  [default: all CPUs]")
 @click.option("--nodes", is_flag=True, help="Also show what each filter selected.")
 @FIELD
+@FIELD_LANGUAGE
 @OUTPUT
 @OVERWRITE
 @click.option("--json", "as_json", is_flag=True, help="Print JSON lines instead of a table.")
@@ -69,6 +70,7 @@ def match(
     threads: int | None,
     nodes: bool,
     field_specs: dict[str, tuple[str, str]],
+    field_language: Literal["xpath", "xpath3"],
     table_path: Path | None,
     overwrite: bool,
     as_json: bool,
@@ -127,7 +129,7 @@ def match(
         reader = FileReader.of(record, settings.dtd, settings.limits)
         profile = load_profile(profile_name)
         prefixes = {**(profile.prefixes() if profile else {}), **namespaces}
-        fields = Fields(field_specs, prefixes, ignore_namespaces) if field_specs else None
+        fields = Fields(field_specs, prefixes, ignore_namespaces, field_language) if field_specs else None
         population = common.load_population(sources, namespaces, ignore_namespaces, settings, profile)
         names = common.expand(documents)
         write = None

@@ -11,7 +11,8 @@ from pyspark.sql import functions as sf
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.inputs.listing import FILE_SOURCES
-from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.pipeline.location import is_read_by
+from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings
 
 __all__ = ["SHARED_TIMES", "FieldAdvice", "JoinAdvice", "lossy_options"]
 
@@ -35,7 +36,7 @@ _LOG = logging.getLogger("sardonyx")
 
 
 def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_stream: bool) -> Iterator[str]:
-    """A message for each option that makes Spark skip documents, or that has no effect."""
+    """A message for each option that makes Spark skip documents or read its own output, or that has no effect."""
     source = settings.source
     options = {name.lower(): value.lower() for name, value in source.options.items()}
     for (name, value), lost in _LOSSY_OPTIONS.items():
@@ -52,6 +53,13 @@ def lossy_options(spark: SparkSession, settings: PipelineSettings, *, is_new_str
         )
     if "mode" in map(str.lower, settings.sink.options) and settings.sink.format in (*FILE_SOURCES, "delta"):
         yield "the sink option mode has no effect: a stream appends, and sink.overwrite lets a run replace its results"
+    sink = settings.sink.location if settings.sink.format in ("delta", *FILE_FORMATS) else None
+    for name, folder in {"sink": sink, "checkpoint": settings.checkpoint}.items():
+        if folder is not None and is_read_by(spark, source, folder):
+            yield (
+                f"the {name} {folder} is inside the source, so its files are read as documents and become dead "
+                f"letters: move the {name}, or set the source option pathGlobFilter"
+            )
 
 
 class FieldAdvice:

@@ -7,11 +7,11 @@ import os
 from pyspark.sql import SparkSession
 
 from sardonyx.spark.hadoop import HadoopPath, escaped, is_glob
-from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, SourceFiles
+from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, SourceFiles, without_authority
 from sardonyx.spark.pipeline.settings import SourceSettings
 from sardonyx.system.locations import uri_scheme
 
-__all__ = ["source_files"]
+__all__ = ["is_read_by", "resolved", "source_files"]
 
 _WITHOUT_CHECKSUMS = {"fs.file.impl": "org.apache.hadoop.fs.RawLocalFileSystem", "fs.file.impl.disable.cache": "true"}
 """Hadoop fails on a local file with a colon in its name when it looks for that file's checksum."""
@@ -36,6 +36,25 @@ def source_files(spark: SparkSession, source: SourceSettings) -> SourceFiles:
         path = "/".join([escaped("/".join(steps[:literal])), *steps[literal:]])
     fixed = next((at for at in range(literal, len(steps)) if _has_wildcard(steps[at])), len(steps))
     return SourceFiles(path, "/".join(steps[:fixed]), defaults | source.options, is_local)
+
+
+def resolved(path: HadoopPath) -> str:
+    """A spelling of the path that can be compared with others."""
+    return os.path.realpath(without_authority(str(path))) if path.is_local else str(path).rstrip("/")
+
+
+def is_read_by(spark: SparkSession, source: SourceSettings, folder: str) -> bool:
+    """Whether a source of documents reads all files of a folder, because it lies below the source's path."""
+    if source.format != "binaryFile" or source.path is None:
+        return False
+    files = source_files(spark, source)
+    if files.root is None or files.path not in (files.root, f"{files.root}/", escaped(files.root)):
+        return False  # a pattern selects the files
+    if files.option("pathGlobFilter") or (files.option("recursiveFileLookup") or "").lower() != "true":
+        return False
+    root, inner = (f"{resolved(HadoopPath(spark, each, source.options))}/" for each in (files.root, folder))
+    steps = inner.removeprefix(root).split("/")
+    return inner.startswith(root) and not any(step.startswith(("_", ".")) for step in steps)
 
 
 def _literal_steps(spark: SparkSession, steps: list[str], options: dict[str, str]) -> int:

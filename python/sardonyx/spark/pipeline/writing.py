@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
@@ -16,9 +15,9 @@ from pyspark.sql.types import StructType
 from sardonyx.errors import SettingsError
 from sardonyx.spark.column.functions import Matcher
 from sardonyx.spark.hadoop import HadoopPath
-from sardonyx.spark.inputs.listing import FILE_SOURCES, without_authority
+from sardonyx.spark.inputs.listing import FILE_SOURCES
 from sardonyx.spark.pipeline.delta import SINGLE_RUN, DeltaTable
-from sardonyx.spark.pipeline.location import source_files
+from sardonyx.spark.pipeline.location import resolved, source_files
 from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.pipeline.rows import EXACT_TIMES
@@ -93,13 +92,9 @@ def _check_not_source(spark: SparkSession, source: SourceSettings, sink: HadoopP
         return
     files = source_files(spark, source)
     if root := files.root or files.option("path"):
-        read, written = (_resolved(each) for each in (HadoopPath(spark, root, source.options), sink))
+        read, written = (resolved(each) for each in (HadoopPath(spark, root, source.options), sink))
         if f"{read}/".startswith(f"{written}/"):
             raise SettingsError(f"sink.overwrite would replace the source, which is in {sink}: use another sink")
-
-
-def _resolved(path: HadoopPath) -> str:
-    return os.path.realpath(without_authority(str(path))) if path.is_local else str(path).rstrip("/")
 
 
 def _refuse_foreign(directory: HadoopPath, names: Iterable[str]) -> None:
