@@ -31,6 +31,7 @@ LINEAR = [
     ("xquery", "<n>{{count(/o/l[s = 'k{n}'])}}</n>"),
     ("xquery", "for $l in /o/l where $l/@c = 'a' and substring-after($l/s, 'w{n}') = $l/p return $l"),
     ("xquery", "for $l at $i in /o/l where $i = 9{n} return $l"),
+    ("xquery", "let $t := sum(/o/l[q > 0.{n}]/xs:float(p)) where $t > 99 return $t"),
     ("xscl", "/o[k != 'k{n}'][k->a]" + PARTNER),
     ("xscl", "/o[t * 1.{n} > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n} or l/p > 0.{n}][k->a]" + PARTNER),
@@ -38,6 +39,7 @@ LINEAR = [
     ("xscl", "/o[count(l[p > 0.{n}]) > 3][k->a]" + PARTNER),
     ("xscl", "/o[t > 0.{n}]//l[s->a]" + PARTNER),
     ("xscl", "//l[substring-after(s, 'w{n}') = @c][s->a]" + PARTNER),
+    ("xscl", "//l[substring-after(., 'w{n}') = @c][s->a]" + PARTNER),
 ]
 SHARED_JOINS = [
     "/o[t > 0.{n}][k->a]" + PARTNER,

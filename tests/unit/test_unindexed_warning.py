@@ -13,7 +13,7 @@ from sardonyx import Broker, BrokerSettings
 from sardonyx.cli import main
 
 UNINDEXED = "queries have this form"
-DOCUMENT = "<r>" + "<s k='a' m='5' b='x'>text</s>" * 3 + "</r>"
+DOCUMENT = "<r>" + "<s k='a' m='5' b='x' d='PT5H' y='P5M' at='05:00:00'>text<t/></s>" * 3 + "</r>"
 SLOW = "substring-after(., 'w{n}') = @b"
 FORMS = {
     f"//s[{SLOW}]": True,
@@ -26,6 +26,14 @@ FORMS = {
     f"//s[(@k = 'a' or @k = 'b{{n}}') and {SLOW}]": True,
     "//s[@m > 3 and string(x{n}) = @b]": True,
     "not(//x{n})": True,
+    "//s[not(e{n}) and not(t)]": True,
+    "/r/s[@k = 'a'][not(e{n})][not(@b = 'x')]": True,
+    "//s[not(e{n})]": False,
+    "//s[not(e{n}) and not(@b = 'x{n}')]": False,
+    "//s[e{n} and not(t)]": False,
+    "//s[@k = 'a{n}' and not(e{n}) and not(t)]": False,
+    "//s[not(@k = 'a{n}') and not(t)]": False,
+    "/r[not(e{n}) and not(s)]": False,
     f"//s[@k = 'a{{n}}' and {SLOW}]": False,
     f"//s[@k = 'a' and @m > {{n}} and @m < {{n}}.5 and {SLOW}]": False,
     "//s[@m > 3 and x{n} = @b]": False,
@@ -34,6 +42,29 @@ FORMS = {
     f"//s[lower-case(@k) = 'a{{n}}' and {SLOW}]": False,
     "//s[@m > 3 and @m * {n} < 0]": False,
     "//s[@m != {n}]": False,
+}
+SOME = "//s[@m > 0.{n}]"
+TYPED_FORMS = {
+    f"sum({SOME}/xs:float(@m)) < 3": True,
+    f"avg({SOME}/(xs:time(@at) - xs:time('01:00:00'))) < xs:dayTimeDuration('PT1H')": True,
+    f"sum(for $s in {SOME} return let $d := xs:dayTimeDuration($s/@d) return $d + $d) < /r/s/@d": True,
+    f"max(({SOME}/xs:float(@m), 1)) < 3": True,
+    f"min({SOME}/lower-case(@b)) = 'a'": True,
+    f"max({SOME}/tokenize(@b)) = 'a'": True,
+    f"count(distinct-values({SOME}/xs:integer(@m))) > 5": True,
+    "//s[xs:time(@at) + xs:dayTimeDuration('PT{n}S') < xs:time(@at)]": True,
+    "//s[xs:yearMonthDuration(@y) * 1.{n} < xs:yearMonthDuration(@y)]": True,
+    "//s[xs:duration(@d) != xs:dayTimeDuration('PT{n}S')]": True,
+    "//s[round(xs:float(@m) * 1.{n}, 2) < @m]": True,
+    "//s[xs:decimal(xs:float(@m) * 1.{n}) < @m]": True,
+    "//s[sum(../s/xs:float(@m)) * 1.{n} < @m]": False,
+    f"sum({SOME}[xs:float(@m) > 1]/xs:decimal(@m)) < 3": False,
+    f"sum({SOME}/hours-from-duration(xs:dayTimeDuration(@d))) < 3": False,
+    f"max({SOME}/xs:float(@m)) < 3": False,
+    f"max({SOME}/xs:dayTimeDuration(@d)) < xs:dayTimeDuration('PT1H')": False,
+    f"count(distinct-values({SOME}/lower-case(@b))) > 5": False,
+    "//s[xs:time(@at) - xs:time('01:00:00') + xs:dayTimeDuration('PT{n}S') < xs:dayTimeDuration(@d)]": False,
+    "//s[round(xs:float(@m) * 1.{n}) < @m]": False,
 }
 LANGUAGES = [
     (f"//s[{SLOW}]", "xpath"),
@@ -62,6 +93,11 @@ def test_the_warning_is_true(form, is_linear):
     assert measure([form.format(n=n) for n in range(1200)], [DOCUMENT]) == (is_linear, is_linear)
 
 
+@pytest.mark.parametrize(("form", "is_linear"), TYPED_FORMS.items())
+def test_the_warning_is_true_of_types(form, is_linear):
+    assert measure([form.format(n=n) for n in range(1200)], [DOCUMENT], "xpath3") == (is_linear, is_linear)
+
+
 @pytest.mark.parametrize(("second", "is_linear"), [("'x', 'y{n}'", True), ("'x{n}', 'y{n}'", False)])
 def test_one_shared_member_of_each_list_makes_a_crowd(second, is_linear):
     form = f"//s[@k = ('a', 'b') and @b = ({second}) and {SLOW}]"
@@ -87,6 +123,8 @@ def test_the_warning_is_true_of_the_shapes_of_the_benchmark(shape):
         (f"for $s in //s[@m > 3 and {SLOW}] return $s", "xquery", True),
         (f"for $s in //s[@k = 'a{{n}}' and {SLOW}] return $s", "xquery", False),
         ("<n>{{count(//x{n})}}</n>", "xquery", True),
+        ("//s[xs:time(@at) + xs:dayTimeDuration('PT{n}S') < xs:time(@at)]", "xpath3", True),
+        (f"//s->s[{SLOW}][@k->a] JOIN{{{{a = b, 1 s}}}} //t->t[@k->b]", "xscl", True),
         ("//s->s[not(contains(., 'w{n}'))][@k->a] JOIN{{a = b, 1 s}} //t->t[@k->b]", "xscl", True),
         ("//s->s[@b = 'w{n}'][@k->a] JOIN{{a = b, 1 s}} //t->t[@k->b]", "xscl", False),
     ],

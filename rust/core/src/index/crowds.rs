@@ -2,11 +2,14 @@
 //!
 //! Filters are in one crowd if they have one form, if their candidates are evaluated row by row, and if they agree in
 //! the constants by which they are looked up. Filters whose forms are too rare for columns are also in a crowd with all
-//! other such filters that ask for the same paths and constants. Forms are hashes that are the same in every segment.
+//! other such filters that ask for the same paths and constants. Where postings decide such filters, unless a
+//! document has what they exclude, they also have to share an exclusion. Forms are hashes that are the same in every
+//! segment.
 
 use super::segment::{Segment, Signature};
 use super::table::MIN_TABLE_ROWS;
-use crate::pattern::{Atom, AtomTest, Value};
+use crate::paths::EdgeKind;
+use crate::pattern::{Atom, AtomTest, Exclusion, Value};
 use crate::population::{Crowds, Member};
 use crate::xpath::ast::{CompareOp, ConstantRef, Query};
 use crate::xpath::symbols::SymbolTable as _;
@@ -23,11 +26,22 @@ const MIN_COMMON_ROWS: usize = 2 * MIN_TABLE_ROWS;
 /// A further list that would put a row in more crowds counts as one constant, made of so many members at most.
 const MAX_COMBINATIONS: usize = 32;
 
+/// When the candidates of a signature have to be evaluated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Evaluated {
+    /// Postings and their joins decide.
+    Never,
+    /// Postings decide, unless a document has an excluded path below an element that it repeats.
+    IfExcluded,
+    /// Postings only lead to the candidates.
+    Always,
+}
+
 /// The forms of those signatures of a segment whose candidates have to be evaluated.
 #[derive(Debug, Default)]
 pub(super) struct Forms {
     /// By signature; none where postings and their joins decide.
-    of_signature: Vec<Option<u64>>,
+    of_signature: Vec<Option<(u64, Evaluated)>>,
     /// Forms, each with a signature that has it; ascending.
     in_order: Vec<(u64, u32)>,
     /// The crowds of the forms that somebody has asked for.
@@ -37,12 +51,18 @@ pub(super) struct Forms {
 impl Forms {
     fn new(segment: &Segment) -> Forms {
         let (view, predicates, hasher) = (segment.view(), segment.predicates(), FixedState::default());
-        let mut is_evaluated = vec![false; view.signature_count() as usize];
+        let mut evaluated = vec![Evaluated::Never; view.signature_count() as usize];
         for run in [predicates.runs, predicates.range_runs, predicates.always_runs].into_iter().flatten() {
-            is_evaluated[run.signature as usize] |= !run.is_decided() && !run.is_conjunctive();
+            let of_run = match run.is_conjunctive() {
+                _ if run.is_decided() => continue,
+                true if predicates.list(predicates.guard(run).list).exclusions.is_empty() => continue,
+                true => Evaluated::IfExcluded,
+                false => Evaluated::Always,
+            };
+            evaluated[run.signature as usize] = of_run.max(evaluated[run.signature as usize]);
         }
         let (mut forms, mut of_cell) = (Forms::default(), Vec::<u64>::new());
-        for number in (0..view.signature_count()).filter(|number| is_evaluated[*number as usize]) {
+        for (number, evaluated) in (0..).zip(evaluated).filter(|(_, evaluated)| *evaluated != Evaluated::Never) {
             // Signatures share their cells, and children come before their parents.
             let signature = view.signature(number);
             let Query { cells, root } = view.query(&signature);
@@ -60,28 +80,33 @@ impl Forms {
             }
             let form = of_cell[root as usize];
             forms.of_signature.resize(number as usize, None);
-            forms.of_signature.push(Some(form));
-            forms.in_order.extend(with_rare_forms(form, &signature).map(|form| (form, number)));
+            forms.of_signature.push(Some((form, evaluated)));
+            forms.in_order.extend(with_rare_forms((form, evaluated), &signature).map(|form| (form, number)));
         }
         forms.in_order.sort_unstable();
         forms
     }
 }
 
-/// The form of a signature if its rows can differ, and [`RARE_FORMS`] if it is rare.
-fn with_rare_forms(form: u64, signature: &Signature) -> impl Iterator<Item = u64> + use<> {
+/// The form of a signature if its rows can differ and are always evaluated, and [`RARE_FORMS`] if it is rare.
+fn with_rare_forms((form, evaluated): (u64, Evaluated), signature: &Signature) -> impl Iterator<Item = u64> + use<> {
     let rare = (signature.rows.len() < MIN_COMMON_ROWS).then_some(RARE_FORMS);
-    (signature.slots > 0).then_some(form).into_iter().chain(rare)
+    (signature.slots > 0 && evaluated == Evaluated::Always).then_some(form).into_iter().chain(rare)
 }
 
 /// Finds the crowds of the rows of one signature.
 #[derive(Debug)]
 pub struct CrowdKey {
-    /// A hash of what all rows have in common.
-    base: u64,
-    /// For each way to satisfy the filter, the slots of the constants that a document then has to have. An `or` and a
-    /// list have several ways, and a row is in a crowd for each.
-    ways: Vec<Vec<u32>>,
+    /// For each way in which a document leads to the rows, a hash of what all rows have in common, and the slots of the
+    /// constants that the document then has to have. An `or`, a list and several exclusions give several ways, and a
+    /// row is in a crowd for each.
+    ways: Vec<(u64, Vec<u32>)>,
+}
+
+impl CrowdKey {
+    fn new(base: u64, ways: Vec<Vec<u32>>) -> CrowdKey {
+        CrowdKey { ways: ways.into_iter().map(|slots| (base, slots)).collect() }
+    }
 }
 
 impl Segment {
@@ -89,7 +114,7 @@ impl Segment {
         self.forms.get_or_init(|| Forms::new(self))
     }
 
-    fn form_of(&self, signature: &Signature) -> Option<u64> {
+    fn form_of(&self, signature: &Signature) -> Option<(u64, Evaluated)> {
         self.forms().of_signature.get(signature.number as usize).copied().flatten()
     }
 
@@ -125,10 +150,27 @@ impl Segment {
         ways.dedup();
         if form == RARE_FORMS {
             let shared = pattern.shared().map(|leaf| &leaf.atom);
-            return Some(CrowdKey { base: self.hash_of_paths(shared.chain(chosen.iter().copied())), ways });
+            let key = CrowdKey::new(self.hash_of_paths(shared.chain(chosen.iter().copied())), ways);
+            return Some(match self.form_of(signature) {
+                Some((_, Evaluated::IfExcluded)) => self.for_each_exclusion(&key, &pattern.first().exclusions),
+                _ => key,
+            });
         }
         let looked_up: HashSet<u32, FixedState> = ways.iter().flatten().copied().collect();
-        (looked_up.len() < signature.slots as usize).then_some(CrowdKey { base: form, ways })
+        (looked_up.len() < signature.slots as usize).then(|| CrowdKey::new(form, ways))
+    }
+
+    /// The key of rows that are evaluated only if a document also has one of some exclusions, below a repeated element.
+    fn for_each_exclusion(&self, key: &CrowdKey, exclusions: &[Exclusion]) -> CrowdKey {
+        let mut ways = Vec::new();
+        for Exclusion { atom, .. } in exclusions.iter().filter(|exclusion| may_repeat(exclusion)) {
+            let path = self.hash_of_paths(std::iter::once(atom));
+            ways.extend(key.ways.iter().map(|(base, slots)| {
+                let slots = slots.iter().copied().chain(slots_of(atom.test));
+                (FixedState::default().hash_one((base, path)), slots.collect())
+            }));
+        }
+        CrowdKey { ways }
     }
 
     /// A hash of the paths of atoms, in any order.
@@ -156,7 +198,7 @@ impl Segment {
 
     /// The crowds of a row, if it is evaluated row by row.
     pub fn crowds_of(&self, key: &CrowdKey, signature: &Signature, row: u32) -> impl Iterator<Item = u64> {
-        key.ways.iter().map(move |slots| self.hash_of_slots(key.base, signature, row, slots.iter().copied()))
+        key.ways.iter().map(move |(base, slots)| self.hash_of_slots(*base, signature, row, slots.iter().copied()))
     }
 
     /// The crowds of a form. They are found when first needed, and kept.
@@ -168,7 +210,7 @@ impl Segment {
         let (view, mut members) = (self.view(), Vec::new());
         for signature in self.signatures_of(form) {
             let key = self.crowd_key(&signature, form).filter(|_| form == RARE_FORMS || view.is_row_wise(&signature));
-            let (Some(key), Some(own_form)) = (key, self.form_of(&signature)) else { continue };
+            let (Some(key), Some((own_form, _))) = (key, self.form_of(&signature)) else { continue };
             for row in signature.rows.clone() {
                 let variant = self.hash_of_slots(own_form, &signature, row, 0..signature.slots);
                 for crowd in self.crowds_of(&key, &signature, row) {
@@ -183,6 +225,15 @@ impl Segment {
         let crowds = Arc::new(Crowds::from_iter(members));
         known().insert(form, crowds.clone());
         crowds
+    }
+}
+
+/// Whether a document can have several nodes at the place of an exclusion. It has one root and one document element.
+fn may_repeat(exclusion: &Exclusion) -> bool {
+    match exclusion.place.edges[..] {
+        [] => false,
+        [edge] => edge.kind() != EdgeKind::Element,
+        _ => true,
     }
 }
 

@@ -29,7 +29,7 @@ fn is_nodes(query: Query<'_>, id: ExprId) -> bool {
 }
 
 /// A value of the type that all items of an expression have once they are atomised.
-fn sample(query: Query<'_>, id: ExprId) -> Option<Atomic<'static>> {
+pub(crate) fn sample(query: Query<'_>, id: ExprId) -> Option<Atomic<'static>> {
     use AtomicType::{Boolean, Date, DateTime, DayTimeDuration, Double, Duration, Integer, Time, YearMonthDuration};
     let kind = match query.expr(id) {
         Expr::Calculate(op, a, b) => return arithmetic(op, &sample(query, a)?, &sample(query, b)?).ok(),

@@ -10,7 +10,7 @@ pub mod evaluate;
 mod lexer;
 pub(crate) mod lists;
 pub mod misleading;
-mod mistyped;
+pub(crate) mod mistyped;
 pub mod never;
 pub mod normalise;
 pub mod parser;

@@ -8,6 +8,7 @@
 mod dictionary;
 mod series;
 mod shape;
+mod types;
 
 pub use dictionary::Dictionary;
 pub use series::{EXACT_INTEGERS, EXACT_KEYS, Measure, Series};
@@ -25,6 +26,7 @@ use hashbrown::{HashMap, HashSet};
 use shape::TextUse;
 use smallvec::SmallVec;
 use std::sync::OnceLock;
+use types::has_row_wise_types;
 
 /// Signatures with fewer rows have no table.
 pub const MIN_TABLE_ROWS: usize = 4;
@@ -337,9 +339,11 @@ impl<'a> View<'a> {
     /// constants that cannot be evaluated for many rows at once. A small signature is judged by its form, as if further
     /// rows differed in all constants.
     pub fn is_row_wise(&self, signature: &Signature) -> bool {
+        let query = self.query(signature);
+        let is_row_wise = |root: &Part| !root.is_complete() || has_row_wise_types(query, root);
         match (signature.rows.len() >= 2 * MIN_VARIANT_ROWS).then(|| self.table(signature)).flatten() {
-            Some(table) => !table.root().is_complete(),
-            None => !Shape::of_form(self.query(signature), &vec![true; signature.slots as usize]).root.is_complete(),
+            Some(table) => is_row_wise(table.root()),
+            None => is_row_wise(&Shape::of_form(query, &vec![true; signature.slots as usize]).root),
         }
     }
 }

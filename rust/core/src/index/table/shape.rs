@@ -1,7 +1,8 @@
 //! The shape of a signature: which parts of its expression are the same for all rows, and which read columns.
 //!
 //! This file decides what `matcher/columns` can evaluate for many rows at once. Keep the two in step: an operation that
-//! is accepted here but not evaluated there is still answered correctly, but row by row and without a warning.
+//! is accepted here but not evaluated there is still answered correctly, but row by row, and without a warning
+//! unless `types.rs` knows it.
 
 use crate::library::AtomicType;
 use crate::xpath::ast::{
