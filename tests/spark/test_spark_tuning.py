@@ -29,14 +29,17 @@ def test_many_small_files_take_one_job_and_give_few_files(spark, tmp_path, monke
     settings = PipelineSettings(**{setting: str(tmp_path / name) for setting, name in places.items()})
     scheduler, seen, rows = spark.sparkContext._jsc.sc().dagScheduler(), [], runner.result_rows
 
+    def all_settings():
+        return sorted(spark._jsparkSession.conf().getAll().mkString("\0").split("\0"))  # Spark 3.5 has no conf.getAll
+
     def watched(matched, *more):
-        seen.append((matched.sparkSession.conf.get(ARROW_BYTES), spark.conf.getAll))
+        seen.append((matched.sparkSession.conf.get(ARROW_BYTES), all_settings()))
         return rows(matched, *more)
 
     monkeypatch.setattr(runner, "result_rows", watched)
     with configured(spark, {ARROW_BYTES: "1m"}):
         spark.conf.unset(ARROW_BYTES)  # as in a session of the user's
-        before, jobs, reports = spark.conf.getAll, scheduler.numTotalJobs(), []
+        before, jobs, reports = all_settings(), scheduler.numTotalJobs(), []
         run_pipeline(settings, reports.append, spark)
     assert seen == [("4m", before)]
     assert scheduler.numTotalJobs() - jobs == 1
