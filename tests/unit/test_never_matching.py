@@ -39,7 +39,9 @@ def test_constants_decide() -> None:
     warnings = Broker().register_many(queries).warnings
     assert [warning.split("'")[1] for warning in warnings] == ["1", "3", "4"]
     many = Broker().register_many((str(at), f"//a[@date > 'x{at}']") for at in range(250)).warnings
-    assert (len(many), many[-1]) == (101, "150 more subscriptions can never match")
+    *never, slow = many
+    assert (len(never), never[-1]) == (101, "150 more subscriptions can never match")
+    assert "tried one by one" in slow
 
 
 def test_what_is_refused_warns_of_nothing() -> None:
