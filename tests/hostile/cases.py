@@ -83,8 +83,8 @@ def unequal_to_one() -> Case:
 
 @_case
 def unpruned_columns() -> Case:
-    """No zone map rules out a remainder, so the columns are scanned whole for each element."""
-    elements = "".join(f"<a><b>{i}.5</b></a>" for i in range(30_000))
+    """No zone map rules out the remainder of a large number, so the columns are scanned whole for each element."""
+    elements = "".join(f"<a><b>{10**9 + 7_919 * i}.5</b></a>" for i in range(30_000))
     return Case((f"//a[b mod {i + 2} = 1]" for i in range(50_000)), f"<r>{elements}</r>")
 
 

@@ -294,7 +294,7 @@ impl<'a> Scan<'_, 'a> {
         let operation = self.formula.operations[number as usize].clone();
         // These are no vector instructions, but a call for each lane.
         let calls = match operation {
-            Operation::Binary(ArithmeticOp::Modulo, ..) => 16 * BLOCK_STEPS,
+            Operation::Binary(ArithmeticOp::Modulo, ..) => 48 * BLOCK_STEPS,
             Operation::Unary(Unary::Floor | Unary::Ceiling | Unary::Round | Unary::Truncate, _) => 4 * BLOCK_STEPS,
             _ => 0,
         };

@@ -61,7 +61,7 @@ impl Evaluation<'_, '_> {
         mut goes_on: impl FnMut(NodeId) -> bool,
     ) -> Outcome<()> {
         let (document, symbols) = (self.document, self.evaluator.symbols);
-        let left = self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost);
+        let left = self.units_left();
         let visits = Visits::new(left);
         let outcome = walk(document, node, axis, &visits, |id| {
             if !goes_on(id) {
@@ -87,7 +87,7 @@ impl Evaluation<'_, '_> {
     /// Adds the elements below a node that pass a test.
     fn descendants(&mut self, above: NodeId, test: NodeTest, sink: &mut Sink) -> Outcome<()> {
         let (nodes, symbols) = (self.document.nodes(), self.evaluator.symbols);
-        let left = self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost);
+        let left = self.units_left();
         let below = &nodes[above as usize + 1..nodes[above as usize].last as usize + 1];
         let mut visits = 0;
         for node in below.iter().take(usize::try_from(left.saturating_add(1)).unwrap_or(usize::MAX)) {
@@ -103,18 +103,27 @@ impl Evaluation<'_, '_> {
         self.charge(u64::from(visits))
     }
 
+    /// What the evaluation may still spend. A step stops there, because an attempt that is cut short pays no more.
+    #[inline]
+    fn units_left(&self) -> u64 {
+        self.evaluator.meter.limit.saturating_sub(self.evaluator.meter.cost)
+    }
+
     /// Adds the children of a node that pass a name test: the commonest step.
     #[inline]
     fn named_children(&mut self, parent: NodeId, symbol: Symbol, sink: &mut Sink) -> Outcome<()> {
         let (nodes, symbols) = (self.document.nodes(), self.evaluator.symbols);
         let (last, mut id, mut visits) = (nodes[parent as usize].last, parent + 1, 0);
-        while id <= last && !sink.full() {
+        let left = self.units_left();
+        while id <= last && visits <= left && !sink.full() {
             if visits == FEW_CHILDREN && self.is_listed(symbol) {
                 let listed = self.evaluator.lists().within(symbol, id, last);
                 if listed.len() < (last - id) as usize / 16 {
-                    let children = listed.iter().filter(|child| nodes[**child as usize].parent == parent);
-                    children.for_each(|child| sink.push(NodeRef::tree(*child)));
                     visits += listed.len() as u64;
+                    if visits <= left {
+                        let children = listed.iter().filter(|child| nodes[**child as usize].parent == parent);
+                        children.for_each(|child| sink.push(NodeRef::tree(*child)));
+                    }
                     break;
                 }
             }
@@ -135,9 +144,12 @@ impl Evaluation<'_, '_> {
             match (axis, test) {
                 (Axis::Child, NodeTest::Name(symbol)) => return self.named_children(id, symbol, sink),
                 (Axis::Descendant, NodeTest::Name(symbol)) if self.is_listed(symbol) => {
+                    let left = self.units_left();
                     let listed = self.evaluator.lists().within(symbol, id + 1, self.document.node(id).last);
                     let count = listed.len().min(sink.most.saturating_sub(sink.nodes.len()));
-                    listed[..count].iter().for_each(|id| sink.push(NodeRef::tree(*id)));
+                    if (count as u64) < left {
+                        listed[..count].iter().for_each(|id| sink.push(NodeRef::tree(*id)));
+                    }
                     return self.charge(1 + count as u64);
                 }
                 (Axis::Descendant, NodeTest::Name(_) | NodeTest::Any) => return self.descendants(id, test, sink),
