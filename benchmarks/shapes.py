@@ -67,7 +67,7 @@ SHAPES: dict[str, str] = {
     "conditions in two places": "//info[event = 'Flood Warning']/area[areaDesc = 'County {n}']",
     "range": "//resource[@size > 1{n}00000]",
     "two ranges": "//resource[@size > {n}000 and @size < {n}001]",
-    "range of a named parameter": "//parameter[valueName = 'stage' and value > 1{n}]",
+    "range of a named parameter": "//parameter[valueName = 'stage' and value > 10{n}]",
     "one or the other": "//info[event = 'Event {n}' or category = 'C{n}']",
     "one of three": "//event[. = 'A{n}' or . = 'B{n}' or . = 'C{n}']",
     "not one, but another": "//info[not(severity = 'Minor') and event = 'Event {n}']",
