@@ -16,6 +16,7 @@ from sardonyx.model import Namespaces
 
 __all__ = [
     "Document",
+    "FieldReader",
     "Index",
     "JoinBucket",
     "JoinPlan",
@@ -37,6 +38,7 @@ __all__ = [
     "decompose",
     "evaluate_xpath3",
     "evaluate_xquery",
+    "join_in_step",
     "notification_ids",
     "parse_count",
     "parse_timestamp",
