@@ -302,6 +302,11 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
         "Allowed lateness: how far a document's timestamp may be behind the largest one so far. A later document "
         "joins nothing, and becomes a dead letter. A larger value keeps the state longer.",
     )
+    grace: Duration = _setting(
+        timedelta(seconds=10),
+        "While no document arrives, the service and Spark streams let time pass, and report absences and totals. They "
+        "wait so much longer than `lateness`, for documents that are still on their way.",
+    )
     ahead: Duration = _setting(
         timedelta(hours=1),
         "How far the timestamp of a document may be ahead of its arrival. An hour allows for clock skew. A document "
@@ -336,7 +341,7 @@ class JoinSettings(Settings, OldJoinSettings, frozen=True):
 
     def for_core(self) -> dict[str, Any]:
         """The settings as the core takes them, times in microseconds."""
-        said = self.model_dump(exclude={"lateness", "ahead", "ahead_by_stream"})
+        said = self.model_dump(exclude={"lateness", "grace", "ahead", "ahead_by_stream"})
         by_stream = {stream: microseconds(time) for stream, time in (self.ahead_by_stream or {}).items()}
         times = {"lateness_us": microseconds(self.lateness), "ahead_us": microseconds(self.ahead)}
         return {**said, **times, "ahead_us_by_stream": by_stream}
