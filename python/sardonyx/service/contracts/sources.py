@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 import re
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
@@ -63,6 +63,10 @@ class Batch:
     """How the messages get their ids."""
     before_commit: Callable[[Sequence[Document]], None] | None = None
     """Gets the new documents just before they are stored, in a thread."""
+    is_caught_up: bool | None = None
+    """Whether a pushed source had no backlog left when it took this batch. Deadlines wait for such a batch.
+
+    None means yes for an empty batch, except the first of a connection, and otherwise no."""
 
     def __post_init__(self) -> None:
         # A busy service goes through the messages again, which a generator would not survive.
@@ -117,6 +121,8 @@ class Source(ABC):
     """The least time before the next call of `batches`, including the first."""
     duplicates_advice: str | None = "give each message its own id"
     """The remedy that the log names when duplicates are dropped. None if duplicates are expected."""
+    other_streams: Collection[str] = ()
+    """The streams that its messages name, besides its own. Their deadlines wait for this source too."""
 
     @abstractmethod
     def batches(self) -> AsyncGenerator[Batch, None]:
