@@ -125,6 +125,9 @@ _MODERN: Grammar = {
         "(let $v := p[. > #z] return $v[1] > #z and ../s[@v = $v])",
         "exists({number})",
         "exists({duration})",
+        "boolean((p[. > #n], k[. != #k]/string()))",
+        "boolean((k[. != #k]/string(), p[. > #n]))",
+        "p[if (. > #n) then {number} else (../k, #z)]",
     ],
     "whole": [
         "{aggregate}({nodes}/@v) {op} #z",
@@ -139,6 +142,9 @@ _MODERN: Grammar = {
         "({quantifier} $s in {nodes} satisfies $s/@v {op} #d)",
         "head({nodes})/@v {value op} #w",
         "{nodes}/@v - #z {op} 1",
+        "boolean({nodes}/string(@w))",
+        "not({nodes}/number(@v))",
+        "s[p[. > #n]/xs:integer(.)]",
     ],
 }
 GRAMMARS: dict[str, Grammar] = {

@@ -6,11 +6,14 @@
 
 use super::shape::{Class, Mode, Part};
 use crate::library::{Atomic, AtomicType, Returns, arithmetic};
-use crate::xpath::ast::{Expr, ExprId, Function, Query};
+use crate::xpath::ast::{Expr, ExprId, Function, PathStart, Query};
 use crate::xpath::mistyped::sample;
 
 /// The types of an operand are sought in so many of its subexpressions at most.
 const MAX_VISITS: usize = 256;
+
+/// The context item is kept as a variable in this slot.
+const CONTEXT: u32 = u32::MAX;
 
 /// A value of each type that the atomised items of an expression are known to have in some document.
 type Samples = Vec<Atomic<'static>>;
@@ -18,6 +21,11 @@ type Samples = Vec<Atomic<'static>>;
 /// Whether the types of some operation in an expression make its rows be evaluated one by one.
 pub(super) fn has_row_wise_types(query: Query<'_>, root: &Part) -> bool {
     Inference { query, variables: Vec::new(), visits_left: 0 }.contains_row_wise(root)
+}
+
+/// The samples of a node.
+fn node() -> Samples {
+    vec![Atomic::Untyped("1".into())]
 }
 
 /// Whether values of a type can be added up in columns.
@@ -50,8 +58,21 @@ impl Inference<'_> {
                 let samples = self.samples_of_part(value);
                 self.contains_row_wise(value) || self.with_variable(slot, samples, |this| this.contains_row_wise(body))
             }
+            (Expr::Each(..) | Expr::Map(..) | Expr::Filter(..), [items, for_each @ ..]) => {
+                let samples = self.samples_of_part(items);
+                self.contains_row_wise(items) || self.any_row_wise_for(samples, for_each)
+            }
+            (Expr::Path(PathStart::Expr(_), _), [start, predicates @ ..]) => {
+                self.contains_row_wise(start) || self.any_row_wise_for(node(), predicates)
+            }
+            (Expr::Path(..), predicates) => self.any_row_wise_for(node(), predicates),
             (_, operands) => self.is_row_wise(part) || operands.iter().any(|operand| self.contains_row_wise(operand)),
         }
+    }
+
+    /// The same for parts whose context item has the types of `context`.
+    fn any_row_wise_for(&mut self, context: Samples, parts: &[Part]) -> bool {
+        self.with_variable(CONTEXT, context, |this| parts.iter().any(|part| this.contains_row_wise(part)))
     }
 
     /// Whether the operation of a varying part itself is evaluated row by row.
@@ -96,15 +117,15 @@ impl Inference<'_> {
         self.visits_left = visits_left;
         let query = self.query;
         let mut samples: Samples = match query.expr(expr) {
-            Expr::Each(_, items) | Expr::Map(_, items) | Expr::Filter(items, _) | Expr::Minus(items) => {
-                self.samples(items)
+            Expr::Each(context, items) | Expr::Map(context, items) => {
+                let context = self.samples(context);
+                self.with_variable(CONTEXT, context, |this| this.samples(items))
             }
+            Expr::Filter(items, _) | Expr::Minus(items) => self.samples(items),
             Expr::Sequence(members) => query.list(members).flat_map(|member| self.samples(member)).collect(),
             Expr::If(_, yes, no) => [self.samples(yes), self.samples(no)].concat(),
-            Expr::Variable(slot) => {
-                let variable = self.variables.iter().rfind(|(own, _)| *own == slot);
-                variable.map(|(_, samples)| samples.clone()).unwrap_or_default()
-            }
+            Expr::Variable(slot) => self.variable(slot).unwrap_or_default(),
+            Expr::ContextItem => self.variable(CONTEXT).unwrap_or_else(node),
             Expr::Bind(_, slot, value, body) => {
                 let samples = self.samples(value);
                 self.with_variable(slot, samples, |this| this.samples(body))
@@ -124,6 +145,10 @@ impl Inference<'_> {
         samples.sort_by_key(|value| value.atomic_type() as u8);
         samples.dedup_by_key(|value| value.atomic_type());
         samples
+    }
+
+    fn variable(&self, slot: u32) -> Option<Samples> {
+        self.variables.iter().rfind(|(own, _)| *own == slot).map(|(_, samples)| samples.clone())
     }
 
     fn with_variable<T>(&mut self, slot: u32, samples: Samples, body: impl FnOnce(&mut Self) -> T) -> T {

@@ -235,7 +235,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             _ => {}
         }
         let values = self.values(part, context)?;
-        self.effective(&values, wanted)
+        self.effective(values, wanted)
     }
 
     /// What an item adds to a condition on any (`is_any`) or all items.
@@ -249,30 +249,28 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     }
 
     /// Where the effective boolean value of a sequence is the one that is `wanted`.
-    fn effective(&mut self, values: &Values<'d>, wanted: bool) -> Specialised<Condition> {
-        let held = if values.items.iter().all(|(_, operand)| matches!(operand, Operand::Known(Item::Node(_)))) {
+    fn effective(&mut self, values: Values<'d>, wanted: bool) -> Specialised<Condition> {
+        if values.items.iter().all(|(_, operand)| matches!(operand, Operand::Known(Item::Node(_)))) {
             let exists = values.exists(self.formula);
-            self.formula.is(wanted, exists)
-        } else if values.is_single() {
-            let mut conditions = Conditions::new();
-            for (has_item, operand) in &values.items {
-                let held = match operand {
-                    Operand::Known(item) => (effective_boolean(std::slice::from_ref(item)).ok() == Some(wanted)).into(),
-                    Operand::Number(_, Measure::Key(_)) => NEVER,
-                    Operand::Number(term, _) => {
-                        let signs = [CompareOp::Less, CompareOp::Greater];
-                        let [below, above] = signs.map(|op| self.formula.compare(op, *term, Term::Known(0.0)));
-                        let is_true = self.formula.or(below, above);
-                        self.formula.is(wanted, is_true)
-                    }
-                    Operand::Text(_) => return Err(Stop::Opaque),
-                };
-                conditions.push(self.for_item(wanted, *has_item, held));
-            }
-            self.formula.junction(wanted, conditions)
-        } else {
-            return Err(Stop::Opaque);
-        };
+            let held = self.formula.is(wanted, exists);
+            return Ok(self.formula.unless(held, values.fails));
+        }
+        let (values, mut conditions) = (values.deciding(self.formula), Conditions::new());
+        for (has_item, operand) in &values.items {
+            let held = match operand {
+                Operand::Known(item) => (effective_boolean(std::slice::from_ref(item)).ok() == Some(wanted)).into(),
+                Operand::Number(_, Measure::Key(_)) => NEVER,
+                Operand::Number(term, _) => {
+                    let signs = [CompareOp::Less, CompareOp::Greater];
+                    let [below, above] = signs.map(|op| self.formula.compare(op, *term, Term::Known(0.0)));
+                    let is_true = self.formula.or(below, above);
+                    self.formula.is(wanted, is_true)
+                }
+                Operand::Text(_) => return Err(Stop::Opaque),
+            };
+            conditions.push(self.for_item(wanted, *has_item, held));
+        }
+        let held = self.formula.junction(wanted, conditions);
         Ok(self.formula.unless(held, values.fails))
     }
 

@@ -177,13 +177,15 @@ impl<'d> Specialiser<'_, 'd> {
             Operand::Text(_) => false,
         };
         if !values.items.iter().any(is_number) {
-            return self.effective(&values, true);
+            return self.effective(values, true);
         }
-        if !values.is_single() || !values.items.iter().all(is_number) {
-            return Err(Stop::Opaque);
-        }
+        let Values { items, fails, .. } = values.deciding(self.formula);
+        let (numbers, others): (Items<'d>, Items<'d>) = items.into_iter().partition(is_number);
+        let [numbers, others] = [numbers, others].map(|items| Values { items, ..Values::alternatives(fails) });
         let position = Values::single(Operand::Number(context.position, Measure::Integer), NEVER);
-        self.any_pair(CompareOp::Equal, &values, &position, true)
+        let is_at_position = self.any_pair(CompareOp::Equal, &numbers, &position, true)?;
+        let is_true = self.effective(others, true)?;
+        Ok(self.formula.or(is_at_position, is_true))
     }
 
     /// `a ! b`, or with `is_step` `a/b`.

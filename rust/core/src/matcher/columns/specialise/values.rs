@@ -140,6 +140,22 @@ impl<'d> Values<'d> {
         first
     }
 
+    /// The one item that decides each row's effective boolean value. Several items that begin with an atomic value fail.
+    pub(super) fn deciding(self, formula: &mut Formula) -> Values<'d> {
+        if self.is_single() {
+            return self;
+        }
+        let count = formula.count(self.conditions());
+        let several = formula.compare(CompareOp::Greater, count, Term::Known(1.0));
+        let mut first = self.first(formula);
+        let is_node = |operand: &Operand<'_>| matches!(operand, Operand::Known(Item::Node(_) | Item::Constructed(_)));
+        let atomic = first.items.iter().filter(|(_, operand)| !is_node(operand)).map(|(has_item, _)| *has_item);
+        let is_atomic = formula.junction(true, atomic);
+        let fails = formula.and(several, is_atomic);
+        first.fails = formula.or(first.fails, fails);
+        first
+    }
+
     /// With an item for the rows that have none.
     pub(super) fn or_else(mut self, formula: &mut Formula, operand: Operand<'d>) -> Values<'d> {
         self.are_alternatives = self.is_single();
