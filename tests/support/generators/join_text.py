@@ -1,5 +1,6 @@
 """Writes joins as text of XSCL, each in one of the many spellings that mean the same."""
 
+import re
 from collections import Counter
 from dataclasses import replace
 from random import Random
@@ -9,6 +10,7 @@ from tests.support.oracles.join_queries import (
     Content,
     Element,
     Equality,
+    Group,
     Operand,
     Operator,
     Pattern,
@@ -90,6 +92,8 @@ class _Writer:
         chain = self.block(query.blocks[0])
         for operator, block in zip(query.operators, query.blocks[1:], strict=True):
             chain += f"{self.gap()}{self.operator(operator)}{self.gap()}{self.block(block)}"
+        if query.group is not None:
+            chain += f"{self.gap()}{self.group(query.group)}"
         head = ""
         if query.select is not None:
             head = f"{self.word('SELECT')} {self.element(query.select)}{self.gap()}{self.word('FROM')}{self.gap()}"
@@ -146,12 +150,24 @@ class _Writer:
         return f".{text}" if self.chance(0.2) else text[1:]
 
     def operator(self, operator: Operator) -> str:
-        kind = operator.kind if operator.kind == "JOIN" else f"FOLLOWED{self.gap()}BY"
+        first, *further = operator.kind.split()
+        kind = first + "".join(self.gap() + word for word in further)
         joint = self.of(" ", "\n   ")
         equalities = f"{joint}{self.word('AND')} ".join(map(self.equality, operator.equalities))
+        if operator.where is not None:
+            where = re.sub(r"\$", lambda _: self.of("", "", "$"), operator.where)
+            equalities += f"{self.gap()}{self.word('WHERE')}{self.gap()}{where}"
         window = window_text(operator.window_us, self.random if self.varied else None)
         inner = f"{self.of('', ' ')}{equalities}{self.of('', ' ')}, {window}{self.of('', ' ')}"
         return f"{self.word(kind)}{self.of('', ' ')}{{{inner}}}"
+
+    def group(self, group: Group) -> str:
+        keys = ", ".join(self.of("", "", "$") + key for key in group.keys)
+        window = window_text(group.window_us, self.random if self.varied else None)
+        variable = f"{self.of('', '', '$')}{group.variable}"
+        aggregate = {"count": "count()", "distinct": f"count(distinct {variable})", "sum": f"sum({variable})"}
+        having = self.of(" ", "").join((aggregate[group.aggregate], group.comparison, group.threshold))
+        return f"{self.word('GROUP')}{self.of('', ' ')}{{{keys}, {window}}}{self.gap()}{self.word('HAVING')} {having}"
 
     def equality(self, equality: Equality) -> str:
         sides = [self.operand(equality.left), self.operand(equality.right)]
@@ -183,7 +199,6 @@ class _Writer:
 def _with_relative_paths(query: Query, random: Random) -> Query:
     """The query with some variables replaced by paths in the equality that uses them."""
     used = Counter(operand.variable for operand in _operands(query))
-    selected = set() if query.select is None else query.select.variables()
     blocks, operators = list(query.blocks), query.operators
     for number, block in enumerate(blocks):
         for step in steps_of(block.steps):
@@ -199,7 +214,7 @@ def _with_relative_paths(query: Query, random: Random) -> Query:
                 continue
             name = path[-1].variable
             assert name is not None
-            if used[name] != 1 or name in selected:
+            if used[name] != 1 or name in query.named:
                 continue
             below = (*path[:-1], replace(path[-1], variable=None))
             if any((side.variable, side.path) == (step.variable, below) for side in _operands(query)):

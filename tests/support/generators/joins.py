@@ -40,13 +40,14 @@ ALPHABETS = (
 
 @dataclass(frozen=True)
 class Action:
-    """One thing that happens: a subscription is registered or unregistered, or a batch of documents is published."""
+    """One thing that happens: "register", "unregister", "publish" (a batch of documents) or "advance" (to a time)."""
 
     kind: str
     subscription: Subscription | None = None
     text: str = ""
     name: str = ""
     messages: tuple[Message, ...] = ()
+    time_us: int = 0
 
 
 @dataclass(frozen=True)
@@ -74,6 +75,8 @@ class Scenario:
                 lines.append(f"register {which.id}{stream}{names}: {action.text}")
             elif action.kind == "unregister":
                 lines.append(f"unregister {action.name}")
+            elif action.kind == "advance":
+                lines.append(f"advance to {action.time_us}")
             else:
                 lines.append("publish")
             lines += [f"  {m.stream or '-'} {m.id} at {m.timestamp_us}: {m.xml}" for m in action.messages]
@@ -157,7 +160,9 @@ class _Pattern:
 
 
 @dataclass
-class _Block:
+class BlockDraft:
+    """A block that is still being built; `values` are its variables that an equality can compare."""
+
     stream: str | None
     steps: list[_Step]
     values: list[str]
@@ -219,6 +224,9 @@ def _smaller_queries(query: Query) -> Iterator[Query]:
         if len(query.operators) == 1:
             yield replace(query, blocks=query.blocks[1:], operators=())
     for at, operator in enumerate(query.operators):
+        if operator.where is not None:
+            plain = replace(operator, where=None)
+            yield replace(query, operators=(*query.operators[:at], plain, *query.operators[at + 1 :]))
         for number in range(len(operator.equalities)):
             fewer = operator.equalities[:number] + operator.equalities[number + 1 :]
             if fewer:
@@ -229,7 +237,7 @@ def _smaller_queries(query: Query) -> Iterator[Query]:
         for operator in query.operators
         for each in operator.equalities
         for side in (each.left, each.right)
-    } | (set() if query.select is None else query.select.variables())
+    } | query.named
     for at, block in enumerate(query.blocks):
         for steps in _smaller_steps(block.steps, used):
             yield replace(query, blocks=(*query.blocks[:at], replace(block, steps=steps), *query.blocks[at + 1 :]))
@@ -260,7 +268,7 @@ def _smaller_steps(steps: tuple[Step, ...], used: set[str]) -> Iterator[tuple[St
 
 def scenario(seed: int, unit_us: int | None = None) -> Scenario:
     """The scenario of a seed; with `unit_us` its times are near 0, in these steps."""
-    maker = _Maker(seed)
+    maker = Maker(seed)
     if unit_us is not None:
         maker.unit_us, maker.base_us = unit_us, 0
     return maker.scenario()
@@ -268,13 +276,15 @@ def scenario(seed: int, unit_us: int | None = None) -> Scenario:
 
 def join_over(seed: int, schema: Schema, alphabet: Sequence[str], streams: Sequence[str | None], prefix: str) -> str:
     """A join about documents of another schema, in one of its spellings; `prefix` stands before names of elements."""
-    maker = _Maker(seed)
+    maker = Maker(seed)
     maker.schema, maker.alphabet, maker.streams = schema, tuple(alphabet), tuple(streams)
     maker.query_prefix, maker.unit_us = prefix or None, 1_000_000
     return to_text(replace(maker.query(9), publish=None), Random(seed))
 
 
-class _Maker:
+class Maker:
+    """Makes the scenario of a seed."""
+
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.random = Random(seed)
@@ -301,7 +311,7 @@ class _Maker:
 
     def scenario(self) -> Scenario:
         random = self.random
-        subscriptions = [self.subscription(number) for number in range(random.choice((1, 2, 3, 3, 4, 5, 6)))]
+        subscriptions = [self.subscription(number) for number in range(self.population())]
         cuts = self.batches(random.randint(5, 25))
         actions = [self.registration(each) for each in subscriptions if not self.chance(0.12)]
         waiting = [each for each in subscriptions if not any(each is action.subscription for action in actions)]
@@ -318,6 +328,9 @@ class _Maker:
                 actions.append(self.registration(replace(self.subscription(9), id=random.choice(known))))
         lateness_us = random.choice((0, 0, 1, self.unit_us, 3 * self.unit_us, 100 * self.unit_us))
         return Scenario(self.seed, lateness_us, self.chance(0.5), tuple(actions))
+
+    def population(self) -> int:
+        return self.random.choice((1, 2, 3, 3, 4, 5, 6))
 
     def registration(self, subscription: Subscription) -> Action:
         text = to_text(subscription.query, Random(self.random.random()))
@@ -421,7 +434,7 @@ class _Maker:
         self.variables += 1
         return f"v{self.variables}"
 
-    def block(self, stream: str | None, select: bool) -> _Block:
+    def block(self, stream: str | None, select: bool) -> BlockDraft:
         random, schema = self.random, self.schema
         root = random.choice(schema.roots)
         ways = [(root,), *((root, *way) for way in schema.below(root, 2))]
@@ -441,7 +454,7 @@ class _Maker:
                 steps[-1].predicates.append([self.condition(name)])
             skipped = False
         start = steps[-1]
-        made = _Block(stream, steps, [], [start])
+        made = BlockDraft(stream, steps, [], [start])
         if select and schema.attributes.get(start.kind) and self.chance(0.08):
             steps.append(_Step("/", f"@{random.choice(schema.attributes[start.kind])}", "", variable=self.variable()))
             made.values.append(steps[-1].variable or "")
@@ -520,7 +533,7 @@ class _Maker:
             )
         )
 
-    def value(self, block: _Block) -> Operand:
+    def value(self, block: BlockDraft) -> Operand:
         """A side of an equality in a block: a variable that it has, or a new one."""
         random = self.random
         if block.values and self.chance(0.35):
@@ -556,7 +569,7 @@ class _Maker:
             start.predicates.append([_Pattern(steps)])
         return Operand(bound.variable)
 
-    def operator(self, left: Sequence[_Block], right: _Block) -> Operator:
+    def operator(self, left: Sequence[BlockDraft], right: BlockDraft) -> Operator:
         random = self.random
         equalities = []
         for _ in range(random.choice((1, 1, 1, 1, 1, 2, 2, 2, 3, 4))):
@@ -572,7 +585,7 @@ class _Maker:
             random.choice(("JOIN", "FOLLOWED BY")), tuple(equalities), None if self.chance(0.1) else window_us
         )
 
-    def constructor(self, blocks: Sequence[_Block]) -> Element:
+    def constructor(self, blocks: Sequence[BlockDraft]) -> Element:
         random = self.random
         plain = [name for block in blocks for name in block.values]
         elements = [step for block in blocks for step in block.starts if step.variable is not None]

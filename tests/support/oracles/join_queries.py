@@ -4,6 +4,7 @@ Names of elements are written with a "~" before them inside plain conditions and
 that a default namespace can be put in for libxml2, which knows none.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -86,11 +87,32 @@ class Equality:
 
 @dataclass(frozen=True)
 class Operator:
-    """JOIN or FOLLOWED BY, with its equalities and its window in microseconds; None is no end."""
+    """JOIN, FOLLOWED BY, NEXT or NOT FOLLOWED BY, with its equalities and its window in microseconds (None is no end).
+
+    `where` is an XPath that has "$" before every variable.
+    """
 
     kind: str
     equalities: tuple[Equality, ...]
     window_us: int | None
+    where: str | None = None
+
+    @property
+    def tested(self) -> list[str]:
+        """The variables of WHERE."""
+        return sorted(set(re.findall(r"\$(\w+)", self.where or "")))
+
+
+@dataclass(frozen=True)
+class Group:
+    """GROUP and HAVING; `aggregate` is "count", "distinct" or "sum", and the last two have a `variable`."""
+
+    keys: tuple[str, ...]
+    window_us: int | None
+    aggregate: str
+    variable: str | None
+    comparison: str
+    threshold: str
 
 
 @dataclass(frozen=True)
@@ -128,6 +150,20 @@ class Query:
     select: Element | None = None
     publish: str | None = None
     namespaces: Mapping[str, str] = field(default_factory=dict, hash=False)
+    group: Group | None = None
+
+    @property
+    def is_absence(self) -> bool:
+        """Whether its last operator is NOT FOLLOWED BY."""
+        return bool(self.operators) and self.operators[-1].kind == "NOT FOLLOWED BY"
+
+    @property
+    def named(self) -> set[str]:
+        """The variables that SELECT, WHERE, GROUP and HAVING use."""
+        found = set() if self.select is None else self.select.variables()
+        if self.group is not None:
+            found |= {*self.group.keys, self.group.variable or self.group.keys[0]}
+        return found.union(*(operator.tested for operator in self.operators))
 
 
 @dataclass(frozen=True)

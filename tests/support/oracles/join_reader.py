@@ -13,6 +13,7 @@ from tests.support.oracles.join_queries import (
     Content,
     Element,
     Equality,
+    Group,
     Operand,
     Operator,
     Pattern,
@@ -23,6 +24,7 @@ from tests.support.oracles.join_queries import (
 NAME = r"[^\W\d](?:[\w.]|-(?!>))*"
 TEST = rf"(?:[a-z-]+::)?(?:@?(?:{NAME}:)?(?:{NAME}(?![\w(])|\*)|(?:text|node|comment)\(\))"
 BINDS = re.compile(r"->|\b(?:AS|as)\s")
+KINDS = ("JOIN", "FOLLOWED BY", "NEXT", "NOT FOLLOWED BY")
 WORDS = ("and", "or", "div", "mod")
 
 
@@ -99,14 +101,13 @@ class _Reader:
             self.at = constructor.end()
         self.word("from")
         blocks, operators = [self.block()], []
-        while kind := ("JOIN" if self.word("join") else "FOLLOWED BY" if self.word("followed") else ""):
-            if kind != "JOIN":
-                assert self.word("by"), self.text
+        while kind := next((kind for kind in KINDS if all(map(self.word, kind.split()))), None):
             operators.append(self.operator(kind))
             blocks.append(self.block())
+        group = self.group() if self.word("group") else None
         publish = self.stream() if self.word("publish") else None
         assert not self.text[self.at :].strip(), self.text[self.at :]
-        return Query(tuple(blocks), tuple(operators), select, publish, self.namespaces)
+        return Query(tuple(blocks), tuple(operators), select, publish, self.namespaces, group)
 
     def stream(self) -> str | None:
         found = self.find(rf"\"[^\"]*\"|'[^']*'|{NAME}")
@@ -156,9 +157,21 @@ class _Reader:
 
     def operator(self, kind: str) -> Operator:
         self.need(r"\{")
-        equalities, window = self.up_to("}").rsplit(",", 1)
+        conditions, window = self.up_to("}").rsplit(",", 1)
+        equalities, *where = re.split(r"\s(?:WHERE|where)\s", conditions, maxsplit=1)
         made = tuple(self.equality(part) for part in _conjuncts(equalities))
-        return Operator(kind, made, window_us(window.strip()))
+        return Operator(kind, made, window_us(window.strip()), _with_dollars(where[0]) if where else None)
+
+    def group(self) -> Group:
+        self.need(r"\{")
+        *keys, window = (part.strip().removeprefix("$") for part in self.up_to("}").split(","))
+        assert self.word("having"), self.text
+        aggregate = self.need(r"count\(\s*distinct\b|count\(|sum\(").split("(")
+        variable = self.up_to(")").strip().removeprefix("$") or None
+        comparison, threshold = self.need(">=?"), self.need(r"-?[\d.]+")
+        return Group(
+            tuple(keys), window_us(window), aggregate[1].strip() or aggregate[0], variable, comparison, threshold
+        )
 
     def equality(self, text: str) -> Equality:
         reader = _Reader(text, self.namespaces)
@@ -175,6 +188,15 @@ class _Reader:
         for _ in normals:
             self.need(r"\)")
         return Operand(variable, path, tuple(normals))
+
+
+def _with_dollars(condition: str) -> str:
+    """The text after WHERE with "$" before every variable."""
+
+    def marked(found: re.Match[str]) -> str:
+        return found[0] if found[0].startswith(("'", '"', "$")) or found[0] in WORDS else f"${found[0]}"
+
+    return re.sub(rf"'[^']*'|\"[^\"]*\"|(?<![\w.\-])\$?{NAME}(?![\w.\-]*\()", marked, condition.strip())
 
 
 def _conjuncts(text: str) -> list[str]:

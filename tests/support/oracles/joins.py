@@ -7,14 +7,17 @@ has heard of, and says at the end which notifications there are and with which b
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any
+from itertools import islice
+from typing import Any, NamedTuple
 
 from lxml import etree
 
+from tests.support.oracles import totals
 from tests.support.oracles.join_queries import (
     Block,
     Content,
     Element,
+    Group,
     Message,
     Operand,
     Operator,
@@ -66,6 +69,7 @@ class Notification:
     timestamps_us: tuple[int, ...]
     timestamp_us: int = field(compare=False)
     batch: int = field(compare=False)
+    kind: str = "match"
 
     @property
     def signature(self) -> tuple[str, tuple[Any, ...], str]:
@@ -187,6 +191,11 @@ class Row:
     nodes: Bindings
 
 
+def bindings(rows: Sequence[Row]) -> Bindings:
+    """The nodes of witnesses of several blocks."""
+    return {name: node for row in rows for name, node in row.nodes.items()}
+
+
 def witnesses(block: Block, operands: Sequence[Operand], paths: Paths, tree: Tree) -> list[tuple[Node, Bindings]]:
     """Every choice of nodes for a block's root, its variables and those operands with a path that start in it."""
     root = block.root
@@ -280,10 +289,18 @@ class Plan:
 
     def holds(self, operator: Operator, left: Sequence[Row], right: Row) -> bool:
         """Whether the equalities of an operator hold between what stands left of it and a witness right of it."""
-        nodes: Bindings = {}
-        for row in (*left, right):
-            nodes |= row.nodes
+        nodes = bindings((*left, right))
         return all(value_of(each.left, nodes) == value_of(each.right, nodes) for each in operator.equalities)
+
+
+def satisfies(operator: Operator, rows: Sequence[Row]) -> bool:
+    """Whether WHERE holds. libxml2 gets each variable as an element with the string-value of the variable's node."""
+    if operator.where is None:
+        return True
+    nodes, holder = bindings(rows), etree.Element("variables")
+    for name in operator.tested:
+        etree.SubElement(holder, name).text = nodes[name].value
+    return bool(_compiled(f"boolean({operator.where})", ())(holder, **{each.tag: [each] for each in holder}))
 
 
 def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
@@ -300,10 +317,7 @@ def result_of(query: Query, paths: Paths, rows: Sequence[Row]) -> str:
     """What SELECT makes of a choice of nodes, in canonical form."""
     if query.select is None:
         return canonical(f"<result>{''.join(row.root.xml for row in rows)}</result>")
-    nodes: Bindings = {}
-    for row in rows:
-        nodes |= row.nodes
-    return canonical(_constructed(query.select, nodes, paths, dict(query.namespaces).get("")))
+    return canonical(_constructed(query.select, bindings(rows), paths, dict(query.namespaces).get("")))
 
 
 def _constructed(element: Element, nodes: Bindings, paths: Paths, default: str | None, outer: bool = True) -> str:
@@ -361,6 +375,20 @@ class Registered:
         return self.since <= batch and (self.until is None or batch < self.until)
 
 
+@dataclass(frozen=True)
+class Time:
+    """The watermark after a batch, and the time to which the batch advanced if it was an advance."""
+
+    watermark_us: int | None
+    advance_us: int | None
+
+    def is_past(self, due_us: int, reaching: bool) -> bool:
+        """Whether what is due then fires; with `reaching`, a watermark at that very time is enough."""
+        if self.watermark_us is not None and (self.watermark_us > due_us or (reaching and self.watermark_us == due_us)):
+            return True
+        return self.advance_us is not None and self.advance_us > due_us
+
+
 class Material:
     """Parsed documents and witnesses, which several definitions can share: they depend on nothing but both texts."""
 
@@ -399,6 +427,8 @@ class Definition:
         self.highest: int | None = None
         self.seen: set[tuple[str | None, str, int]] = set()
         self.accepted: list[tuple[Message, int]] = []
+        self.messages: list[tuple[Message, int]] = []
+        self.times: list[Time] = []
         self.registered: list[Registered] = []
         self.hears = False
 
@@ -421,7 +451,7 @@ class Definition:
         late, repetitions = [], 0
         self.hears = self.hears or any(each.until is None for each in self.registered)
         if not self.hears:
-            self.batch += 1
+            self._end_batch()
             return Report([], 0)
         arrived = []
         for message in messages:
@@ -434,14 +464,24 @@ class Definition:
                 self.accepted.append((message, self.batch))
                 arrived.append(message.timestamp_us)
         self.highest = max(arrived + ([] if self.highest is None else [self.highest]), default=None)
-        self.batch += 1
+        self._end_batch()
         return Report(late, repetitions)
+
+    def advance(self, time_us: int) -> None:
+        """Let time pass without documents; that counts as a batch."""
+        self._end_batch(time_us)
+
+    def _end_batch(self, advance_us: int | None = None) -> None:
+        self.times.append(Time(None if self.highest is None else self.highest - self.lateness_us, advance_us))
+        self.batch += 1
 
     def notifications(self) -> list[Notification]:
         """Every notification there is, also those that need documents made of others."""
         derived: list[tuple[Message, int]] = []
+        # Streams form no cycle, so each round is right for one more step of derivation.
         while True:
-            found = [(each, self._of(each, self.accepted + derived)) for each in self.registered]
+            self.messages = self.accepted + derived
+            found = [(each, Reading(self, each).notifications()) for each in self.registered]
             made = [
                 (
                     Message(_identity(one), each.subscription.query.publish, one.timestamp_us, one.result, True),
@@ -451,56 +491,165 @@ class Definition:
                 if each.subscription.query.publish is not None
                 for one in ones
             ]
-            if {message.key for message, _ in made} == {message.key for message, _ in derived}:
+            if set(made) == set(derived):
                 return [one for _, ones in found for one in ones]
             derived = made
 
-    def _of(self, registered: Registered, messages: list[tuple[Message, int]]) -> list[Notification]:
-        plan, query = registered.plan, registered.subscription.query
-        batches = {message.key: batch for message, batch in messages}
-        heard = [
-            [
-                (message, rows)
-                for message, batch in messages
-                if registered.covers(batch) and plan.hears(block, registered.subscription, message)
-                if (rows := self.material.rows(plan, number, message))
-            ]
-            for number, block in enumerate(query.blocks)
+    def unsummed(self) -> list[tuple[str, int]]:
+        """The subscription and batch of each document with a summand that is no number; ask after `notifications`."""
+        return [
+            (each.subscription.id, batch)
+            for each in self.registered
+            if (group := each.subscription.query.group) is not None and group.aggregate == "sum"
+            for batch, rows in Reading(self, each).heard[0]
+            if any(totals.number(row.nodes[group.variable or ""].value) is None for row in rows)
         ]
-        chosen: list[tuple[Row, ...]] = [(row,) for _, rows in heard[0] for row in rows]
-        for operator, right in zip(query.operators, heard[1:], strict=True):
-            chosen = [
-                (*left, row)
-                for left in chosen
-                for message, rows in right
-                if all((message.stream, message.id) != (each.message.stream, each.message.id) for each in left)
-                if in_time(operator, max(each.message.timestamp_us for each in left), message.timestamp_us)
-                for row in rows
-                if plan.holds(operator, left, row)
+
+
+class Choice(NamedTuple):
+    """A witness for each block so far, and the batch with which they were known to belong together."""
+
+    rows: tuple[Row, ...]
+    batch: int
+
+    @property
+    def timestamp_us(self) -> int:
+        return max(row.message.timestamp_us for row in self.rows)
+
+
+class Reading:
+    """What one registration makes of the documents that it heard."""
+
+    def __init__(self, definition: Definition, registered: Registered) -> None:
+        self.definition, self.registered = definition, registered
+        self.plan, self.query = registered.plan, registered.subscription.query
+        self.heard = [
+            [
+                (batch, rows)
+                for message, batch in definition.messages
+                if registered.covers(batch) and self.plan.hears(block, registered.subscription, message)
+                if (rows := definition.material.rows(self.plan, number, message))
             ]
-            if len(chosen) > self.most:
+            for number, block in enumerate(self.query.blocks)
+        ]
+
+    def notifications(self) -> list[Notification]:
+        """Each with the first batch that gives it."""
+        if self.query.group is not None:
+            return list(self.crossings(self.query.group))
+        steps = {"NEXT": self.next_pairs, "NOT FOLLOWED BY": self.absent}
+        chosen = [Choice((row,), batch) for batch, rows in self.heard[0] for row in rows]
+        for number, operator in enumerate(self.query.operators, 1):
+            step = steps.get(operator.kind, self.pairs)
+            chosen = [made for left in chosen for made in step(operator, left, self.partners(number, left))]
+            if len(chosen) > self.definition.most:
                 raise TooManyError
         distinct: dict[Any, Notification] = {}
-        used = None if query.select is None else query.select.variables()
-        for choice in chosen:
-            if used is None:
-                nodes = tuple((str(number), row.root.place) for number, row in enumerate(choice))
-            else:
-                nodes = tuple(
-                    sorted((name, node.place) for row in choice for name, node in row.nodes.items() if name in used)
-                )
-            keys = tuple(row.message.key for row in choice)
-            if (keys, nodes) not in distinct:
-                distinct[keys, nodes] = Notification(
-                    registered.subscription.id,
-                    tuple(row.message.id for row in choice),
-                    nodes,
-                    result_of(query, plan.paths, choice),
-                    tuple(row.message.timestamp_us for row in choice),
-                    max(row.message.timestamp_us for row in choice),
-                    max(batches[key] for key in keys),
-                )
+        for choice in sorted(chosen, key=lambda one: one.batch):
+            identity = tuple(row.message.key for row in choice.rows), self.nodes(choice.rows)
+            if identity not in distinct:
+                distinct[identity] = self.notification(choice, identity[1])
         return list(distinct.values())
+
+    def passing(self, due_us: int, since: int, reaching: bool = False) -> Iterator[int]:
+        """The batches from `since` on after which time is past `due_us`, while the subscription is registered."""
+        for batch in range(since, self.definition.batch):
+            if self.registered.covers(batch) and self.definition.times[batch].is_past(due_us, reaching):
+                yield batch
+
+    def partners(self, number: int, left: Choice) -> list[tuple[Row, int]]:
+        """The witnesses of a block that are in the window and satisfy the equalities, with their batches."""
+        operator, left_us = self.query.operators[number - 1], left.timestamp_us
+        return [
+            (row, batch)
+            for batch, rows in self.heard[number]
+            if in_time(operator, left_us, rows[0].message.timestamp_us)
+            for row in rows
+            if self.plan.holds(operator, left.rows, row)
+        ]
+
+    def pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
+        """JOIN and FOLLOWED BY."""
+        names = {(row.message.stream, row.message.id) for row in left.rows}
+        for row, batch in partners:
+            if (row.message.stream, row.message.id) not in names and satisfies(operator, (*left.rows, row)):
+                yield Choice((*left.rows, row), max(left.batch, batch))
+
+    def next_pairs(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
+        """NEXT: the pairs that are the earliest when they are due."""
+        for row, batch in partners:
+            due_us = row.message.timestamp_us
+            for fired in islice(self.passing(due_us, max(left.batch, batch), reaching=True), 1):
+                earliest_us = min(other.message.timestamp_us for other, known in partners if known <= fired)
+                if earliest_us == due_us and satisfies(operator, (*left.rows, row)):
+                    yield Choice((*left.rows, row), fired)
+
+    def absent(self, operator: Operator, left: Choice, partners: list[tuple[Row, int]]) -> Iterator[Choice]:
+        """NOT FOLLOWED BY: the left side, if it has no partner when its deadline passes."""
+        assert operator.window_us is not None
+        for fired in islice(self.passing(left.timestamp_us + operator.window_us, left.batch), 1):
+            if not any(known <= fired and satisfies(operator, (*left.rows, row)) for row, known in partners):
+                yield Choice(left.rows, fired)
+
+    def nodes(self, rows: Sequence[Row]) -> tuple[tuple[str, tuple[Any, ...]], ...]:
+        """The nodes that tell notifications about the same documents apart."""
+        used = set() if self.query.select is None else self.query.select.variables()
+        if self.query.is_absence:
+            last = self.query.operators[-1]
+            used.update(last.tested, (side.name for each in last.equalities for side in (each.left, each.right)))
+        roots = [(str(number), row.root.place) for number, row in enumerate(rows) if self.query.select is None]
+        return (*roots, *sorted((name, node.place) for name, node in bindings(rows).items() if name in used))
+
+    def notification(self, choice: Choice, nodes: tuple[tuple[str, tuple[Any, ...]], ...]) -> Notification:
+        """A match or an absence."""
+        window_us = self.query.operators[-1].window_us if self.query.is_absence else 0
+        return Notification(
+            self.registered.subscription.id,
+            tuple(row.message.id for row in choice.rows),
+            nodes,
+            result_of(self.query, self.plan.paths, choice.rows),
+            tuple(row.message.timestamp_us for row in choice.rows),
+            choice.timestamp_us + (window_us or 0),
+            choice.batch,
+            "absence" if self.query.is_absence else "match",
+        )
+
+    def crossings(self, group: Group) -> Iterator[Notification]:
+        """GROUP: each key and timestamp is judged whenever time passes it, until it is a crossing."""
+        series: dict[tuple[str, ...], list[tuple[totals.Share, int]]] = {}
+        for batch, rows in self.heard[0]:
+            for row in rows:
+                node = row.root if group.variable is None else row.nodes[group.variable]
+                if group.aggregate != "sum" or totals.number(node.value) is not None:
+                    key = tuple(row.nodes[name].value for name in group.keys)
+                    series.setdefault(key, []).append((totals.Share(row.message, node.place, node.value), batch))
+        for key, shares in series.items():
+            for time_us in {share.message.timestamp_us for share, _ in shares}:
+                for fired in self.passing(time_us, 0):
+                    known = {share for share, batch in shares if batch <= fired}
+                    if (total := totals.crossing(group, known, time_us)) is not None:
+                        messages = {share.message for share in known if share.message.timestamp_us == time_us}
+                        yield self.total(dict(zip(group.keys, key, strict=True)), total, messages, time_us, fired)
+                        break
+
+    def total(self, key: dict[str, str], total: str, messages: set[Message], time_us: int, batch: int) -> Notification:
+        """The notification of a crossing."""
+        if self.query.select is None:
+            keys = "".join(f'<key name="{name}">{_escaped(value)}</key>' for name, value in key.items())
+            result = f"<result>{keys}<total>{total}</total></result>"
+        else:
+            values = {name: Node((), value, None) for name, value in (key | {"total": total}).items()}
+            result = _constructed(self.query.select, values, self.plan.paths, self.query.namespaces.get(""))
+        return Notification(
+            self.registered.subscription.id,
+            tuple(sorted((message.id for message in messages), key=lambda name: repr(_visible(name)))),
+            tuple((name, (value,)) for name, value in key.items()),
+            canonical(result),
+            (time_us,),
+            time_us,
+            batch,
+            "total",
+        )
 
 
 def _visible(document: Any) -> Any:
