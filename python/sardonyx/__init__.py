@@ -23,10 +23,11 @@ from sardonyx.explanation import Explanation
 from sardonyx.fields import Fields
 from sardonyx.inputs.documents import read_documents
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification, Subscription
-from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport
+from sardonyx.reports import BatchReport, MatchReport, MatchResult, PublishReport, RegisterReport
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits, XPushSettings
 
 __all__ = [
+    "BatchReport",
     "Broker",
     "BrokerSettings",
     "DeadLetter",

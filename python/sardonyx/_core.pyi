@@ -530,7 +530,7 @@ def join_in_step(
     timestamps_us: Any,
     streams: Any | None,
     texts: Any | None,
-    arrivals_us: Sequence[int],
+    arrivals_us: Any,
     now_us: Any | None,
     trees: Sequence[Tree | None] | None,
     size_limit: int,
@@ -577,14 +577,18 @@ class JoinState:
         texts: Any | None = None,
         together: bool = False,
         threads: int = 1,
-        arrivals_us: Sequence[int] | None = None,
+        arrivals_us: Any | None = None,
         now_us: Any | None = None,
         trees: Sequence[Tree | None] | None = None,
+        matching: tuple[str, int, Index | None] | None = None,
     ) -> dict[str, Any]:
         """Join documents, each as a batch of its own or all together.
 
         `arrivals_us` says when each arrived; without it none is too far ahead. `now_us` is what
-        `current-dateTime()` is in the results that they complete; it and `trees` are as for `Index.match_batch`.
+        `current-dateTime()` is in the results that they complete; both times and `trees` are given as for
+        `Index.match_batch`. `matching` has its `matcher`, `sharing` and `routing`: then filters and transformations are
+        asked in the same parse, the key `matched` has its tables, only these report what cannot be parsed, and a
+        document with a null id is not joined.
 
         Keys: record batches `notifications` (`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`,
         `timestamp_us`, `result`), `derived` (`document`, `stream`, `document_id`, `timestamp_us`, `payload`) and

@@ -34,8 +34,10 @@ from sardonyx.explanation import Explanation
 from sardonyx.fields import Fields, FieldTally, GivenFields, given_fields
 from sardonyx.inputs import payloads
 from sardonyx.inputs.element_graph import read_schema
+from sardonyx.joins.batches import BatchTables
+from sardonyx.joins.reception import Arrived, document_columns, unnamed
 from sardonyx.joins.restarts import dropped_state_warnings
-from sardonyx.joins.session import JoinSession, dated, sharing
+from sardonyx.joins.session import Joined, JoinSession, dated, sharing
 from sardonyx.model import (
     DeadLetter,
     Document,
@@ -44,7 +46,7 @@ from sardonyx.model import (
     Subscription,
 )
 from sardonyx.notification_ids import NotificationIds
-from sardonyx.reports import MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
+from sardonyx.reports import BatchReport, MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
 from sardonyx.settings import BrokerSettings, MatcherName
 from sardonyx.subscriptions import unreadable
 from sardonyx.subscriptions.saved import require_index, split_sources
@@ -56,7 +58,7 @@ from sardonyx.system.locations import local_path
 __all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 
 _PUBLISH_DOCUMENTS = 1024
-"""How many documents `publish_many` gathers at a time; enough to keep all threads at work, little to hold."""
+"""How many documents are published at a time; enough to keep all threads at work, little to hold."""
 _NO_MATCH = PublishReport((), (), 1)
 
 
@@ -87,6 +89,15 @@ class Routes:
     """For each document one filter of each target that wants it."""
     matched: set[int] = field(default_factory=set)
     """The documents that satisfy a filter, by their number from 0; transformations do not count."""
+
+    def _add(self, matches: Any, wanted_by: Any, documents: int) -> None:
+        """Add the core's tables for the next documents."""
+        found = pa.record_batch(matches)
+        rows = found["document"]
+        if "result" in found.schema.names:
+            rows = rows.filter(pc.is_null(found["result"]))
+        self.matched.update(len(self.wanted_by) + row for row in pc.unique(rows).to_pylist())
+        self.wanted_by.extend(payloads.ids_by_row(wanted_by, documents))
 
 
 class Broker(OldBroker):
@@ -418,6 +429,9 @@ class Broker(OldBroker):
                 warnings.warn(warning, stacklevel=2)
         return report
 
+    def _workers(self, threads: int | None) -> int:
+        return threads or self._settings.threads or _processors()
+
     def _match(
         self,
         documents: Any,
@@ -432,7 +446,7 @@ class Broker(OldBroker):
     ) -> MatchReport:
         """With `size_limit` (see `Index.match_batch`), the report may cover only the first documents."""
         started = time.perf_counter()
-        workers = threads or self._settings.threads or _processors()
+        workers = self._workers(threads)
         if size_limit is not None:  # each thread may exceed the limit by the results of one document
             workers = min(workers, documents_at_once(shares))
         batch = payloads.many(documents, streams, arrival)
@@ -447,12 +461,7 @@ class Broker(OldBroker):
             if fields is not None:
                 records.append((part.start, others[-2:]))
             if routes is not None:
-                found = pa.record_batch(matches)
-                rows = found["document"]
-                if "result" in found.schema.names:
-                    rows = rows.filter(pc.is_null(found["result"]))
-                routes.matched.update(len(routes.wanted_by) + row for row in pc.unique(rows).to_pylist())
-                routes.wanted_by.extend(payloads.ids_by_row(others[0], len(part.payloads)))
+                routes._add(matches, others[0], len(part.payloads))
             if size_limit is not None and (size_limit := size_limit - size) <= 0:
                 count = part.start + matched
                 break
@@ -527,6 +536,8 @@ class Broker(OldBroker):
         makes another one late. `routes` are for `sardonyx.routing`. Raises `TypeError` for an item that is not a
         document: for a sequence, before anything is published; for an iterator, when the item is reached. `shares` is
         that of `match_batch`, and does not apply to joins.
+
+        `publish_batch` is faster, because it makes no Python objects.
         """
         if isinstance(documents, str | bytes | Document):
             raise TypeError("publish_many needs several documents; use publish for a single one")
@@ -539,22 +550,98 @@ class Broker(OldBroker):
             count += len(chunk)
             # Everything is matched and joined with the subscriptions of one moment.
             view, now = self._index.view(), datetime.now(UTC)
-            # From the first document on that is published while there is a join.
-            self._has_joined = self._has_joined or view.joins > 0
-            if not self._has_joined:
+            if not self._joins(view):
                 self._notify(chunk, now, threads, view, notifications, letters, shares, routes)
-            else:
-                workers = threads or self._settings.threads or _processors()
-                joined = self._session.publish(self._index, chunk, together, workers, now)
-                self._notify(chunk, now, threads, joined.view, notifications, letters, shares, routes)
-                notifications.extend(joined.notifications)
-                letters.extend(joined.dead_letters)
-                repetitions += joined.repetitions
-                derived += joined.derived
-                for siblings, start, end in sharing(joined.origins):
-                    some = joined.derived[start:end]
-                    self._notify(some, now, threads, joined.view, notifications, letters, shares * siblings)
+                continue
+            arrived = self._session.reception.receive(chunk, now)
+            said = self._join(arrived, together, threads, shares, routes)
+            if any(table.num_rows for table in said["matched"][:2]):
+                is_text = arrived.texts is not None and said["matched"][1].num_rows
+                unreadable = payloads.unreadable_texts(each.payload for each in chunk) if is_text else {}
+                tables = payloads.collect([(0, said["matched"][:2])], unreadable)
+                self._add(MatchReport(*tables, len(chunk), 0, timedelta(), 0), chunk, notifications, letters)
+            if arrived.ids.null_count:
+                letters += unnamed(chunk)
+            joined = Joined.of(said, arrived)
+            self._complete(joined, now, threads, notifications, letters, shares)
+            repetitions += joined.repetitions
+            derived += joined.derived
         return PublishReport(tuple(notifications), tuple(letters), count, repetitions, tuple(derived))
+
+    def publish_batch(self, documents: Any, *, threads: int | None = None, together: bool = False) -> BatchReport:
+        """Publish the rows of an Arrow table, and return the notifications as an Arrow table.
+
+        The answers and the join state are those of `publish_many`, with no Python object for a document or a
+        notification. `documents` is an Arrow table, record batch or reader, a Polars frame, or a mapping of columns.
+        Its columns are the fields of `Document`: `payload` (binary or string), and optionally `document_id` and
+        `stream` (string), `timestamp` and `arrival` (timestamp; UTC without a time zone). A row without an id gets a
+        random one. A bad document is a row of the report's `dead_letters`. Raises `TypeError` for a missing or wrong
+        column, before anything is published.
+
+        >>> broker = Broker()
+        >>> broker.register("shipped", "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]", language="xscl")
+        >>> payloads = ["<order><id>7</id></order>", "<ship><id>7</id></ship>"]
+        >>> report = broker.publish_batch(pa.table({"document_id": ["o1", "s1"], "payload": payloads}))
+        >>> report.notifications.select(["subscription_id", "documents"]).to_pylist()
+        [{'subscription_id': 'shipped', 'documents': ['o1', 's1']}]
+        """
+        table, found = document_columns(documents), BatchTables(self.notification_ids)
+        step = max(table.num_rows, 1) if together else _PUBLISH_DOCUMENTS
+        for start in range(0, table.num_rows, step):
+            view, arrived = self._index.view(), self._session.reception.receive_table(table.slice(start, step))
+            if self._joins(view):
+                said = self._join(arrived, together, threads)
+                found.add_matches(said["matched"], arrived.ids, arrived.streams)
+                found.add_joined(said, arrived)
+                self._match_derived(said, arrived.now_us, threads, found)
+            else:
+                given = (arrived.payloads, arrived.streams, self._workers(threads), self._matcher, view)
+                matched = self._index.match_batch(*given, arrivals_us=arrived.now_us)
+                found.add_matches(matched, arrived.ids, arrived.streams)
+        return found.report(table.num_rows)
+
+    def _joins(self, view: _core.View) -> bool:
+        """Whether joins get the next documents: they do from the first on that is published while there is a join."""
+        self._has_joined = self._has_joined or view.joins > 0
+        return self._has_joined
+
+    def _join(
+        self, arrived: Arrived, together: bool, threads: int | None, shares: int = 1, routes: Routes | None = None
+    ) -> dict[str, Any]:
+        """Match and join documents in one parse; returns the answer of `_core.JoinState.publish`."""
+        matching = (self._matcher, shares, None if routes is None else routes.index)
+        said = self._session.publish(self._index, arrived, together, self._workers(threads), matching)
+        if routes is not None:
+            routes._add(said["matched"][0], said["matched"][2], len(arrived.payloads))
+        return said
+
+    def _match_derived(
+        self, said: dict[str, Any], now_us: pa.Array | int, threads: int | None, found: BatchTables
+    ) -> None:
+        """Match the documents that joins published. Those of one origin share its budget and its arrival."""
+        derived = said["derived"]
+        for siblings, start, end in sharing(derived["document"].to_pylist()) if derived.num_rows else ():
+            some = derived[start:end]
+            given = (some["payload"], some["stream"], self._workers(threads), self._matcher, said["view"], siblings)
+            arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
+            matched = self._index.match_batch(*given, arrivals_us=arrivals)
+            found.add_matches(matched, some["document_id"], some["stream"])
+
+    def _complete(
+        self,
+        joined: Joined,
+        now: datetime,
+        threads: int | None,
+        notifications: list[Notification],
+        letters: list[DeadLetter],
+        shares: int = 1,
+    ) -> None:
+        """Add what joins found, and then what filters and transformations make of their published results."""
+        notifications.extend(joined.notifications)
+        letters.extend(joined.dead_letters)
+        for siblings, start, end in sharing(joined.origins):
+            some = joined.derived[start:end]
+            self._notify(some, now, threads, joined.view, notifications, letters, shares * siblings)
 
     def _notify(
         self,
@@ -571,7 +658,15 @@ class Broker(OldBroker):
 
         Those without an arrival arrive `now`. With `shares`, each document may cost that fraction of what one may.
         """
-        report = self._match(documents, None, now, threads, view, shares, routes)
+        self._add(self._match(documents, None, now, threads, view, shares, routes), documents, notifications, letters)
+
+    def _add(
+        self,
+        report: MatchReport,
+        documents: Sequence[Document],
+        notifications: list[Notification],
+        letters: list[DeadLetter],
+    ) -> None:
         names = [document.document_id for document in documents]
         notifications.extend(report.notifications(names, [each.stream for each in documents], self.notification_ids))
         letters.extend(report.dead_letters(names))

@@ -14,7 +14,15 @@ from sardonyx.compat.members import SECONDS, OldDuration, OldRefused
 from sardonyx.model import DeadLetter, Document, MatchedNode, Notification
 from sardonyx.notification_ids import NotificationIds
 
-__all__ = ["ERRORS_SCHEMA", "MATCHES_SCHEMA", "MatchReport", "MatchResult", "PublishReport", "RegisterReport"]
+__all__ = [
+    "ERRORS_SCHEMA",
+    "MATCHES_SCHEMA",
+    "BatchReport",
+    "MatchReport",
+    "MatchResult",
+    "PublishReport",
+    "RegisterReport",
+]
 
 MATCHES_SCHEMA = pa.schema(
     [
@@ -42,6 +50,27 @@ FIELD_ERRORS_SCHEMA = pa.schema(
     [("document", pa.uint32()), *((name, pa.string()) for name in ("field", "value", "kind", "message"))]
 )
 """Columns of `MatchReport.field_errors`."""
+
+_MOMENT = pa.timestamp("us", "UTC")
+
+NOTIFICATIONS_SCHEMA = pa.schema(
+    [
+        *((name, pa.string()) for name in ("document_id", "subscription_id", "notification_id")),
+        MATCHES_SCHEMA.field("result"),
+        ("documents", pa.list_(pa.string())),
+        ("kind", pa.string()),
+        ("due", _MOMENT),
+    ]
+)
+"""Columns of `BatchReport.notifications`."""
+
+DEAD_LETTERS_SCHEMA = ERRORS_SCHEMA.set(0, pa.field("document_id", pa.string()))
+"""Columns of `BatchReport.dead_letters`."""
+
+DERIVED_SCHEMA = pa.schema(
+    [("document_id", pa.string()), ("payload", pa.large_string()), ("stream", pa.string()), ("timestamp", _MOMENT)]
+)
+"""Columns of `BatchReport.derived`."""
 
 
 @compat.keywords(rejected="refused", seconds=SECONDS)
@@ -206,3 +235,27 @@ class PublishReport:
     def __len__(self) -> int:
         """How many notifications there are."""
         return len(self.notifications)
+
+
+@dataclass(frozen=True, slots=True)
+class BatchReport:
+    """What `publish_batch` and `advance_batch` found: a `PublishReport` in Arrow tables."""
+
+    notifications: pa.Table
+    """A row for each notification, with the fields of `Notification` as columns.
+
+    `result` is dictionary-encoded, because equal queries of many subscribers share it. The rows of filters are in the
+    order of the documents, and so are those of joins.
+    """
+    dead_letters: pa.Table
+    """A row for each document that could not be processed, and for each subscription that failed on a document.
+
+    Columns: `document_id`, `subscription_id` (null if the whole document failed), `kind`, `message`, `line`, `column`,
+    `offset`.
+    """
+    documents: int
+    """How many documents there were."""
+    repetitions: int
+    """How many of them were duplicates for joins, with the same stream, id and timestamp."""
+    derived: pa.Table = field(repr=False)
+    """The documents that joins published. Columns: `document_id`, `payload`, `stream`, `timestamp`."""

@@ -10,7 +10,7 @@ import pytest
 
 from sardonyx import Broker, Document
 from sardonyx.errors import SettingsError
-from sardonyx.joins import session
+from sardonyx.joins import reception
 from sardonyx.joins.session import JoinSession
 from sardonyx.model import to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
@@ -38,7 +38,7 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     clock = Clock()
-    monkeypatch.setattr(session, "time", clock)
+    monkeypatch.setattr(reception, "time", clock)
     return clock
 
 

@@ -13,8 +13,9 @@ import pyarrow as pa
 from sardonyx import _core
 from sardonyx.broker import Broker
 from sardonyx.errors import TimestampError
-from sardonyx.joins.session import Joined, JoinSession, payloads_of
-from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, to_microseconds
+from sardonyx.joins.reception import payloads_of, unnamed
+from sardonyx.joins.session import Joined, JoinSession
+from sardonyx.model import DeadLetter, Document, Namespaces, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
@@ -82,7 +83,9 @@ class Joiner:
     def join(self, documents: Sequence[Document], now: datetime) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""
         dated, letters = (list(self._arriving(documents)), []) if self._clock is None else self._clock.stamp(documents)
-        joined = self._session.publish(self._index, dated, False, self._threads, now)
+        letters += unnamed(dated)
+        arrived = self._session.reception.receive([each for each in dated if is_unicode(each.document_id)], now)
+        joined = self._session.join(self._index, arrived, False, self._threads)
         return replace(joined, dead_letters=(*letters, *joined.dead_letters))
 
     def _arriving(self, documents: Sequence[Document]) -> Iterator[Document]:

@@ -31,8 +31,10 @@ __all__ = [
     "ids_by_row",
     "many",
     "named",
+    "payload_array",
     "published",
     "single",
+    "unreadable_texts",
 ]
 
 Moments = list[datetime | None]
@@ -100,6 +102,18 @@ def _not_unicode(error: UnicodeEncodeError, document_id: str | None = None) -> E
         f"character {error.start} of the text is a lone surrogate, which no XML document can hold",
         document_id=document_id,
     )
+
+
+def unreadable_texts(payloads: Iterable[object]) -> dict[int, EncodingError]:
+    """By row, the errors of those payloads that are text with lone surrogates."""
+    found = {}
+    for row, text in enumerate(payloads):
+        if isinstance(text, str):
+            try:
+                text.encode()
+            except UnicodeEncodeError as error:
+                found[row] = _not_unicode(error)
+    return found
 
 
 def published(documents: Iterable[Any]) -> list[Document]:
@@ -170,12 +184,8 @@ def many(
     for kind, group in [(kinds.pop(), iter(payloads))] if is_uniform else groupby(payloads, key=_kind):
         run = list(group)
         if kind is str and not all(map(str.isascii, run)):
-            for row, text in enumerate(run):
-                try:
-                    text.encode()
-                except UnicodeEncodeError as error:
-                    unreadable[start + row] = _not_unicode(error)
-                    run[row] = None
+            for row, error in unreadable_texts(run).items():
+                unreadable[start + row], run[row] = error, None
         array = pa.array(run, pa.string() if kind is str else pa.binary())
         parts.extend(_parts(array, start, streams, moments, now))
         start += len(run)
@@ -221,7 +231,8 @@ def _kind(payload: object) -> type[Any]:
     raise TypeError(f"a document must be Document, bytes or str, not {type(payload).__name__}")
 
 
-def _from_arrow(documents: Any, streams: Sequence[str | None] | None, moments: Moments | None, now: datetime) -> Batch:
+def payload_array(documents: Any) -> pa.Array | pa.ChunkedArray:
+    """Arrow data as an array of payloads that the core reads; raises `TypeError` for another type."""
     array = documents if isinstance(documents, pa.Array | pa.ChunkedArray) else None
     if array is None:
         array = pa.chunked_array(documents) if hasattr(documents, "__arrow_c_stream__") else pa.array(documents)
@@ -236,6 +247,11 @@ def _from_arrow(documents: Any, streams: Sequence[str | None] | None, moments: M
     kinds = (pa.types.is_binary, pa.types.is_large_binary, pa.types.is_string, pa.types.is_large_string)
     if not any(kind(array.type) for kind in kinds):
         raise TypeError(f"documents must have a binary or string type, not {array.type}")
+    return array
+
+
+def _from_arrow(documents: Any, streams: Sequence[str | None] | None, moments: Moments | None, now: datetime) -> Batch:
+    array = payload_array(documents)
     _check_count(len(array), moments)
     parts = _parts(array, 0, streams, moments, now)
     return Batch(tuple(parts), len(array), sum(part.payloads.nbytes for part in parts), {})

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
-from datetime import datetime
+from dataclasses import dataclass
 from itertools import groupby
-from typing import Any, NamedTuple
+from typing import Any
 
 import pyarrow as pa
 
 from sardonyx import _core
-from sardonyx.errors import EncodingError
-from sardonyx.inputs.parsed import trees_of
-from sardonyx.inputs.payloads import arrivals_us, single
+from sardonyx.inputs.payloads import single
+from sardonyx.joins.reception import Arrived, Reception
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.model import DeadLetter, Document, Notification, from_microseconds, is_unicode, to_microseconds
 from sardonyx.settings import JoinSettings, microseconds
@@ -29,7 +26,6 @@ __all__ = [
     "dated",
     "from_microseconds",
     "join_in_step",
-    "payloads_of",
     "to_microseconds",
 ]
 
@@ -64,71 +60,36 @@ class Joined:
     view: _core.View
     """The subscriptions of the moment in which they were joined."""
 
-
-class Arrived(NamedTuple):
-    """Documents with their arrival, as the columns that the core takes. Any number of sessions may join them."""
-
-    documents: Sequence[Document]
-    columns: tuple[pa.Array, pa.Array, pa.Array, pa.Array, pa.Array | None]
-    """Payloads, ids, timestamps, streams and texts."""
-    arrivals_us: list[int]
-    now: datetime
-    """The `Document.arrival` of those that have none."""
-    now_us: pa.Array | int
-
-    def slice(self, start: int, end: int) -> Arrived:
-        """Some consecutive documents; no payload is copied."""
-        if start == 0 and end >= len(self.documents):
-            return self
-        (payloads, ids, times, streams, texts), rows = self.columns, end - start
-        columns = (
-            payloads.slice(start, rows),
-            ids.slice(start, rows),
-            times.slice(start, rows),
-            streams.slice(start, rows),
-            None if texts is None else texts.slice(start, rows),
+    @classmethod
+    def of(cls, said: dict[str, Any], arrived: Arrived) -> Joined:
+        """What the core said of some documents."""
+        derived, errors = said["derived"], said["errors"]
+        if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
+            return cls((), (), (), (), said["repetitions"], said["view"])
+        rows, now_us = derived.to_pylist(), arrived.now_us
+        made = [
+            Document(
+                row["document_id"],
+                row["payload"],
+                row["stream"],
+                from_microseconds(row["timestamp_us"]),
+                arrival=from_microseconds(now_us if isinstance(now_us, int) else now_us[row["document"]].as_py()),
+            )
+            for row in rows
+        ]
+        letters = [
+            DeadLetter(document_id=arrived.ids[error.pop("document")].as_py(), **error)
+            for error in errors.to_pylist()
+            if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
+        ]
+        return cls(
+            tuple(_notifications(said["notifications"])),
+            tuple(made),
+            tuple(row["document"] for row in rows),
+            tuple(letters),
+            said["repetitions"],
+            said["view"],
         )
-        now_us = self.now_us if isinstance(self.now_us, int) else self.now_us.slice(start, rows)
-        return Arrived(self.documents[start:end], columns, self.arrivals_us[start:end], self.now, now_us)
-
-
-class Reception:
-    """Gives documents their time of arrival, and a timestamp if they need one. For one thread.
-
-    In a replay the time is each document's `arrival`, so that joins refuse the documents that they refused then.
-    """
-
-    def __init__(self, settings: JoinSettings, *, is_replay: bool = False) -> None:
-        self._settings, self._is_replay = settings, is_replay
-        self._ahead_us = microseconds(settings.ahead)
-        self._arrival = 0
-
-    def _arrives(self, document: Document) -> int:
-        """When a document arrives that comes now; if that is its timestamp, it is later than the one before."""
-        if self._is_replay and document.arrival is not None:
-            now = max(to_microseconds(document.arrival), self._arrival)
-        else:
-            now = time.time_ns() // 1000
-        least = self._arrival if document.timestamp is not None else self._arrival + 1
-        # Clocks are set back a little at times. One that is set back by more was wrong before.
-        self._arrival = least if now < least <= now + self._ahead_us else now
-        return self._arrival
-
-    def _timestamp(self, document: Document, arrival: int) -> int | None:
-        if document.timestamp is not None:
-            return to_microseconds(document.timestamp)
-        says_itself = document.stream is not None and document.stream in (self._settings.timestamps or {})
-        return None if says_itself else arrival
-
-    def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
-        """Convert documents, whose ids must be Unicode; those without an arrival arrive `now`."""
-        arrivals = [self._arrives(d) for d in documents]
-        payloads, texts = payloads_of(documents)
-        ids = pa.array([d.document_id for d in documents], pa.string())
-        times = pa.array(list(map(self._timestamp, documents, arrivals)), pa.int64())
-        streams = pa.array([d.stream for d in documents], pa.string())
-        now_us = arrivals_us([d.arrival for d in documents], now)
-        return Arrived(documents, (payloads, ids, times, streams, texts), arrivals, now, now_us)
 
 
 class JoinSession:
@@ -137,59 +98,35 @@ class JoinSession:
     def __init__(self, settings: JoinSettings, cost_limit: int) -> None:
         """An empty state."""
         self.state = _core.JoinState(cost_limit=cost_limit, **settings.for_core())
-        self._reception = Reception(settings)
+        self.reception = Reception(settings)
         self._small_times, self._lateness_us = SmallTimes(), microseconds(settings.lateness)
 
     def publish(
-        self, index: _core.Index, documents: Sequence[Document], together: bool, threads: int, now: datetime
-    ) -> Joined:
-        """Join documents, each as a batch of its own or all `together`; those without an arrival arrive `now`.
+        self,
+        index: _core.Index,
+        arrived: Arrived,
+        together: bool = False,
+        threads: int = 1,
+        matching: tuple[str, int, _core.Index | None] | None = None,
+    ) -> dict[str, Any]:
+        """Join documents, each as a batch of its own or all `together`. See `_core.JoinState.publish` for the answer.
+
+        `arrived` is from a `Reception` with the same `ahead` and `timestamps` as this session.
+        """
+        given = (*arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, arrived.trees, matching)
+        said = self.state.publish(index, *given)
+        self._check_time()
+        return said
+
+    def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
+        """As `publish`, with the answer as Python objects.
 
         What is wrong with a document altogether (not well-formed, ...) is not reported here but where it is matched.
         """
-        letters = [DeadLetter.of(_unnamed(d)) for d in documents if not is_unicode(d.document_id)]
-        documents = [d for d in documents if is_unicode(d.document_id)] if letters else documents
-        joined = self.join(index, self._reception.receive(documents, now), together, threads)
-        return replace(joined, dead_letters=(*letters, *joined.dead_letters)) if letters else joined
+        return Joined.of(self.publish(index, arrived, together, threads), arrived)
 
-    def join(self, index: _core.Index, arrived: Arrived, together: bool = False, threads: int = 1) -> Joined:
-        """As `publish`, for documents that a `Reception` with the same `ahead` and `timestamps` has converted."""
-        trees = trees_of([each.payload for each in arrived.documents])
-        said = self.state.publish(
-            index, *arrived.columns, together, threads, arrived.arrivals_us, arrived.now_us, trees
-        )
-        return self._read(said, arrived)
-
-    def _read(self, said: dict[str, Any], arrived: Arrived) -> Joined:
-        documents = arrived.documents
+    def _check_time(self) -> None:
         self._small_times.see(self.state.watermark_us, self._lateness_us)
-        derived, errors = said["derived"], said["errors"]
-        if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
-            return Joined((), (), (), (), said["repetitions"], said["view"])
-        rows = derived.to_pylist()
-        made = [
-            Document(
-                row["document_id"],
-                row["payload"],
-                row["stream"],
-                from_microseconds(row["timestamp_us"]),
-                arrival=documents[row["document"]].arrival or arrived.now,
-            )
-            for row in rows
-        ]
-        letters = [
-            DeadLetter(document_id=documents[error.pop("document")].document_id, **error)
-            for error in errors.to_pylist()
-            if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
-        ]
-        return Joined(
-            tuple(_notifications(said["notifications"])),
-            tuple(made),
-            tuple(row["document"] for row in rows),
-            tuple(letters),
-            said["repetitions"],
-            said["view"],
-        )
 
 
 def join_in_step(
@@ -201,10 +138,11 @@ def join_in_step(
 ) -> tuple[int, dict[int, Joined]]:
     """Join the first documents in several sessions; the arguments and the answer are as in `_core.join_in_step`."""
     states = [(session.state, index) for session, index in sessions]
-    trees = trees_of([each.payload for each in arrived.documents])
-    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, trees)
+    given = (*arrived.columns, arrived.arrivals_us, arrived.now_us, arrived.trees)
     count, answers = _core.join_in_step(states, readers, *given, size_limit, follow_up_limit)
-    return count, {at: sessions[at][0]._read(said, arrived) for at, said in answers.items()}
+    for at in answers:
+        sessions[at][0]._check_time()
+    return count, {at: Joined.of(said, arrived) for at, said in answers.items()}
 
 
 def dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str, str | None, str, int]]:
@@ -219,22 +157,6 @@ def dated(documents: Sequence[Document | bytes | str]) -> list[tuple[bytes | str
             name = f"document {number + 1}"
         given.append((payload, stream, name, before))
     return given
-
-
-def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | None]:
-    """Documents as the core's state of joins takes them: those given as bytes, and beside them those given as text.
-
-    Text that is not Unicode is in neither.
-    """
-    payloads: list[bytes | None] = [d.payload if not isinstance(d.payload, str) else None for d in documents]
-    texts = [d.payload if isinstance(d.payload, str) and is_unicode(d.payload) else None for d in documents]
-    has_texts = any(text is not None for text in texts)
-    return pa.array(payloads, pa.large_binary()), pa.array(texts, pa.large_string()) if has_texts else None
-
-
-def _unnamed(document: Document) -> EncodingError:
-    message = "the id has a lone surrogate, with which joins cannot keep it"
-    return EncodingError(message, document_id=document.document_id)
 
 
 JOIN_ERRORS = ("late_document", "future_timestamp", "state_limit", "timestamp")

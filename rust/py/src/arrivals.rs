@@ -47,23 +47,33 @@ impl<'py> FromPyObject<'_, 'py> for Arrivals {
     }
 }
 
+impl Arrivals {
+    /// One value for each of so many documents.
+    pub(crate) fn each(&self, count: usize) -> PyResult<Vec<Option<i64>>> {
+        let chunks = match self {
+            Arrivals::All(all) => return Ok(vec![Some(*all); count]),
+            Arrivals::Each(Chunks(chunks)) => chunks,
+        };
+        let mut each = Vec::with_capacity(count);
+        for chunk in chunks {
+            let kind = chunk.data_type();
+            let wrong = || PyTypeError::new_err(format!("arrivals must be int64 microseconds, not {kind}"));
+            each.extend(chunk.as_primitive_opt::<Int64Type>().ok_or_else(wrong)?);
+        }
+        if each.len() != count {
+            return Err(PyValueError::new_err(format!("{count} payloads and {} arrivals", each.len())));
+        }
+        Ok(each)
+    }
+}
+
 /// Gives each document its arrival. The clock is read once, for those that have none.
 pub(crate) fn assign(arrivals: Option<&Arrivals>, rows: &mut [Row<'_>]) -> PyResult<()> {
-    let (mut each, mut common) = (Vec::new(), None);
-    match arrivals {
-        None => {}
-        Some(Arrivals::All(all)) => common = Some(*all),
-        Some(Arrivals::Each(Chunks(chunks))) => {
-            for chunk in chunks {
-                let kind = chunk.data_type();
-                let wrong = || PyTypeError::new_err(format!("arrivals must be int64 microseconds, not {kind}"));
-                each.extend(chunk.as_primitive_opt::<Int64Type>().ok_or_else(wrong)?);
-            }
-            if each.len() != rows.len() {
-                return Err(PyValueError::new_err(format!("{} payloads and {} arrivals", rows.len(), each.len())));
-            }
-        }
-    }
+    let (each, common) = match arrivals {
+        None => (Vec::new(), None),
+        Some(Arrivals::All(all)) => (Vec::new(), Some(*all)),
+        Some(column) => (column.each(rows.len())?, None),
+    };
     let common = or_clock(common);
     for (number, row) in rows.iter_mut().enumerate() {
         if let Row::Present(input) = row {

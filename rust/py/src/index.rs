@@ -4,9 +4,9 @@ mod matching;
 pub(crate) mod parts;
 pub(crate) mod readings;
 
-pub(crate) use self::matching::ROW_SIZE;
+pub(crate) use self::matching::{Also, ROW_SIZE};
 
-use self::matching::{Also, Named};
+use self::matching::Named;
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings, to_pyarrow};
 use crate::document::{borrow, namespaces, node_list};
@@ -499,11 +499,11 @@ impl Index {
         fields: Option<&FieldReader>,
         size_limit: Option<usize>,
     ) -> PyResult<Bound<'py, PyTuple>> {
-        let also = Also { routing, fields: fields.map(|reader| &reader.0) };
+        let also = Also { routing, fields: fields.map(|reader| &reader.0), joins: None };
         let matcher = Matcher::named(matcher)?;
         let batch = Batch::new(payloads, streams, arrivals_us, trees);
         let size_limit = size_limit.map(SizeLimit::new);
-        let (tables, rows) = work(py, || {
+        let (tables, rows, _) = work(py, || {
             let view = view.map_or_else(|| self.subscriptions.view(), |view| view.0.clone());
             batch.read(|rows| self.match_inputs(&view, rows, threads, matcher, sharing, also, size_limit.as_ref()))
         })?;

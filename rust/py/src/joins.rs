@@ -1,7 +1,9 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
 pub(crate) mod in_step;
+mod with_filters;
 
+use self::with_filters::Matching;
 use crate::arrivals::{self, Arrivals};
 use crate::arrow::{Batches, Chunks, Row, rows, strings};
 use crate::document::borrow;
@@ -77,8 +79,8 @@ struct Columns {
     ids: Vec<StringArray>,
     streams: Option<Vec<StringArray>>,
     times: Vec<Int64Array>,
-    /// When they arrived; empty where nobody asks.
-    arrivals: Vec<i64>,
+    /// When they arrived; none where nobody asks.
+    arrivals: Option<Arrivals>,
     /// What `current-dateTime()` is in the results that they complete.
     now: Option<Arrivals>,
     trees: Option<Trees>,
@@ -111,7 +113,7 @@ impl Columns {
             ids: text(ids, "ids")?,
             streams,
             times,
-            arrivals: Vec::new(),
+            arrivals: None,
             now: None,
             trees: None,
         };
@@ -138,19 +140,22 @@ impl Columns {
 
     /// The documents as the core takes them; those that have no text are errors.
     fn given(&self, errors: &mut ErrorTable) -> PyResult<Vec<Given<'_>>> {
-        let times: Vec<Option<i64>> = self.times.iter().flat_map(|chunk| chunk.iter()).collect();
-        let ids: Vec<Option<&str>> = self.ids.iter().flat_map(|chunk| chunk.iter()).collect();
-        let mut given = Vec::with_capacity(ids.len());
-        for (at, row) in self.rows()?.into_iter().enumerate() {
-            let number = at as u32;
-            let Row::Present(input) = row else {
-                row.refuse(number, errors);
-                continue;
-            };
-            let arrival = self.arrivals.get(at).copied().unwrap_or(i64::MAX);
-            given.push(Given { number, input, id: ids[at].unwrap_or_default(), time: times[at], arrival });
-        }
-        Ok(given)
+        let rows = self.rows()?;
+        (0..).zip(&rows).for_each(|(number, row)| row.refuse(number, errors));
+        Ok(self.given_of(&rows, Some(""))?.into_iter().flatten().collect())
+    }
+
+    /// For each row its document, if it has a text, and an id or a `default_id`.
+    fn given_of<'c>(&'c self, rows: &[Row<'c>], default_id: Option<&'c str>) -> PyResult<Vec<Option<Given<'c>>>> {
+        let times = self.times.iter().flat_map(|chunk| chunk.iter());
+        let ids = self.ids.iter().flat_map(|chunk| chunk.iter());
+        let arrivals = self.arrivals.as_ref().map(|own| own.each(rows.len())).transpose()?.unwrap_or_default();
+        let given = (0..).zip(rows).zip(ids.zip(times)).map(|((number, row), (id, time))| {
+            let Row::Present(input) = *row else { return None };
+            let arrival = arrivals.get(number as usize).copied().flatten().unwrap_or(i64::MAX);
+            Some(Given { number, input, id: id.or(default_id)?, time, arrival })
+        });
+        Ok(given.collect())
     }
 
     fn rows(&self) -> PyResult<Vec<Row<'_>>> {
@@ -203,9 +208,10 @@ impl JoinState {
         Ok(JoinState { session: Session::new(settings, clocks) })
     }
 
-    /// Publishes documents; each is a batch of its own unless they are published `together`.
+    /// Publishes documents; each is a batch of its own unless they are published `together`. With `matching`,
+    /// filters and transformations are asked in the same parse.
     #[pyo3(signature = (index, payloads, ids, timestamps_us, streams=None, texts=None, together=false, threads=1,
-                        arrivals_us=None, now_us=None, trees=None))]
+                        arrivals_us=None, now_us=None, trees=None, matching=None))]
     #[allow(clippy::too_many_arguments)] // they are Python's
     fn publish<'py>(
         &self,
@@ -218,24 +224,27 @@ impl JoinState {
         texts: Option<Chunks>,
         together: bool,
         threads: usize,
-        arrivals_us: Option<Vec<i64>>,
+        arrivals_us: Option<Arrivals>,
         now_us: Option<Arrivals>,
         trees: Option<Trees>,
+        matching: Option<Matching>,
     ) -> PyResult<Bound<'py, PyDict>> {
-        let arrivals = arrivals_us.unwrap_or_default();
-        let columns =
-            Columns { arrivals, now: now_us, trees, ..Columns::new(payloads, ids, timestamps_us, streams, texts)? };
-        let (view, (tables, repetitions)) = work(py, || {
-            let (view, outcome, errors) = self.published(
-                index,
-                &columns,
-                threads,
-                How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } },
-            )?;
-            Ok((view, outcome_tables(outcome, errors)?))
+        let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
+        let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
+        let how = How { together, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
+        let (view, (tables, repetitions), matched) = work(py, || {
+            let ((view, outcome, errors), matched) = match &matching {
+                None => (self.published(index, &columns, threads, how)?, Vec::new()),
+                Some(matching) => self.published_and_matched(index, &columns, threads, how, matching)?,
+            };
+            Ok((view, outcome_tables(outcome, errors)?, matched))
         })?;
         let dict = outcome_dict(py, tables, repetitions)?;
         dict.set_item("view", View(view))?;
+        if matching.is_some() {
+            let matched = matched.iter().map(|table| table.to_pyarrow(py));
+            dict.set_item("matched", matched.collect::<PyResult<Vec<_>>>()?)?;
+        }
         Ok(dict)
     }
 
@@ -387,29 +396,30 @@ impl JoinState {
             let population = index.subscriptions().joins().snapshot();
             let population = if without_bounds { population.without_bounds() } else { Cow::Borrowed(&*population) };
             let taken = self.session.take_apart(&population, index.document_limits(), &given, threads);
-            taken.unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
+            add_unreadable(taken.unreadable, &mut errors);
             then(taken.messages, errors)
         })
     }
 
-    /// Publishes documents; gives also the subscriptions of the moment in which they were joined.
-    fn published(
-        &self,
-        index: &Index,
-        columns: &Columns,
-        threads: usize,
-        how: How,
-    ) -> Result<(subscriptions::View, Outcome, ErrorTable), Failed> {
+    /// Publishes documents to the joins alone.
+    fn published(&self, index: &Index, columns: &Columns, threads: usize, how: How) -> Result<Published, Failed> {
         let mut errors = ErrorTable::default();
         let given = columns.given(&mut errors)?;
-        let current = || {
-            let view = index.subscriptions().view();
-            (view.joins.clone(), view)
+        let take_apart = |view: &subscriptions::View| {
+            let taken = self.session.take_apart(&view.joins, index.document_limits(), &given, threads);
+            (taken.messages, taken.unreadable)
         };
-        let (view, taken, outcome) = self.session.publish(current, index.document_limits(), &given, threads, how);
-        taken.unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
+        let (view, unreadable, outcome) = self.session.publish(index.subscriptions(), take_apart, how);
+        add_unreadable(unreadable, &mut errors);
         Ok((view, outcome, errors))
     }
+}
+
+/// The subscriptions of the moment in which documents were joined, what that led to, and the unreadable documents.
+type Published = (subscriptions::View, Outcome, ErrorTable);
+
+fn add_unreadable(unreadable: Vec<(u32, Unreadable)>, errors: &mut ErrorTable) {
+    unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
 }
 
 impl From<Unreadable> for Fields {

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from sardonyx.joins import session
+from sardonyx.joins import reception
 from tests.service.tenants.conftest import JOIN, Site
 from tests.support.databases import sql
 
@@ -124,7 +124,7 @@ def test_a_document_from_the_future_stays_refused(site, owner, monkeypatch):
     operator.publish("shop", "o", ORDER)
     lose_snapshots(site)
     with monkeypatch.context() as tomorrow:
-        tomorrow.setattr(session, "time", SimpleNamespace(time_ns=lambda: time.time_ns() + 86_400 * 10**9))
+        tomorrow.setattr(reception, "time", SimpleNamespace(time_ns=lambda: time.time_ns() + 86_400 * 10**9))
         site.start()
     operator.publish("shop", "s", SHIP)
     assert user.told("j") == ["s"]

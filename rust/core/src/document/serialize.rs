@@ -110,7 +110,10 @@ impl<'a> Serializer<'a> {
                 self.declare(Cow::Borrowed(prefix), uri);
             }
         }
-        self.declare(Cow::Borrowed(prefix), uri);
+        // Most documents have no namespaces.
+        if !(self.scope.is_empty() && prefix.is_empty() && uri.is_empty()) {
+            self.declare(Cow::Borrowed(prefix), uri);
+        }
     }
 
     /// Adds an attribute to the element just opened. Its prefix gives way if it means something else there.

@@ -38,6 +38,7 @@ mod trie;
 mod tuple;
 mod upgrade;
 mod values;
+mod walks;
 pub mod witnesses;
 
 pub use joins::{Change, Joins};

@@ -1,13 +1,15 @@
 //! The paths of pattern nodes, compiled once each.
 
+use super::search::Scratch;
 use super::shared::{SharedMap, SharedSlab, SharedSymbols};
 use super::thresholds::{Threshold, thresholds_of};
+use super::walks::Walk;
 use crate::xpath::ast::{Cell, Constant, ConstantRef, Expr, ExprId, NONE, PathStart, Query, QueryBuilder, Step};
 use crate::xpath::display::query_text;
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::{Parser, StaticContext};
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Number of a path.
 pub type PathId = u32;
@@ -22,6 +24,7 @@ pub struct CompiledPath {
     root: ExprId,
     constants: Box<[Constant]>,
     pub(super) thresholds: Box<[Threshold]>,
+    pub(super) walk: Walk,
     /// Its canonical text with the prefixes of [`Paths::prefixes`]: equal paths have equal ones.
     pub text: Arc<str>,
 }
@@ -72,6 +75,18 @@ pub struct Paths {
     /// Whether thresholds stay in the paths, like other constants.
     is_as_written: bool,
     has_own_constants: bool,
+    idle: IdleScratch,
+}
+
+/// Scratch memory that waits for a thread. It remembers symbols, so a copy of the paths starts without any.
+#[derive(Debug, Default)]
+#[allow(clippy::vec_box)] // a single document takes one and gives it back, and feels what that copies
+struct IdleScratch(Mutex<Vec<Box<Scratch>>>);
+
+impl Clone for IdleScratch {
+    fn clone(&self) -> IdleScratch {
+        IdleScratch::default()
+    }
 }
 
 impl Paths {
@@ -101,6 +116,7 @@ impl Paths {
         if let Some(known) = self.as_written.get(&key) {
             return Ok(known.clone());
         }
+        self.idle = IdleScratch::default();
         let mut parser = Parser::default();
         let parsed = parser.parse(text, context, &mut self.symbols)?;
         let thresholds = if self.is_as_written {
@@ -121,6 +137,7 @@ impl Paths {
                 root: parsed.root,
                 constants: constants.into(),
                 thresholds: thresholds.into(),
+                walk: Walk::of(parsed.query()),
                 text: canonical.clone(),
             });
             self.has_own_constants |= self.compiled[id].has_own_constants();
@@ -129,6 +146,16 @@ impl Paths {
         });
         self.as_written.insert_mut(key, (id, bounds.clone()));
         Ok((id, bounds))
+    }
+
+    /// Scratch memory for searching documents for these paths.
+    pub(super) fn scratch(&self) -> Box<Scratch> {
+        self.idle.0.lock().unwrap_or_else(PoisonError::into_inner).pop().unwrap_or_default()
+    }
+
+    /// Takes it back.
+    pub(super) fn give_back(&self, scratch: Box<Scratch>) {
+        self.idle.0.lock().unwrap_or_else(PoisonError::into_inner).push(scratch);
     }
 
     /// Whether any path has other constants than its thresholds.

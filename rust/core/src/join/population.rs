@@ -11,6 +11,7 @@ use super::parts::{
 };
 use super::paths::{PathId, Paths};
 use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId};
+use super::search::Scratch;
 use super::shared::{SharedMap, SharedSlab, add_sorted, remove_sorted};
 use super::trie::SetTrie;
 use super::tuple::Tuple;
@@ -72,6 +73,7 @@ pub enum RegisterError {
 pub struct Worker {
     pub(super) snapshot: Arc<Snapshot>,
     caches: matcher::Worker,
+    pub(super) scratch: Box<Scratch>,
 }
 
 /// Streams that are published by those who read a stream, and by how many of them.
@@ -313,12 +315,13 @@ impl Population {
     /// What taking documents apart needs; one for each thread.
     pub fn worker(&self) -> Worker {
         let snapshot = self.filters();
-        Worker { caches: self.matcher.worker(&snapshot), snapshot }
+        Worker { caches: self.matcher.worker(&snapshot), snapshot, scratch: self.paths.scratch() }
     }
 
     /// Takes it back.
     pub fn give_back(&self, worker: Worker) {
         self.matcher.give_back(worker.caches);
+        self.paths.give_back(worker.scratch);
     }
 
     /// The definitions as filters: those that a document satisfies. Takes what that costs from what is `left`.

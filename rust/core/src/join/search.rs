@@ -1,15 +1,18 @@
 //! Looks for the nodes of patterns in a document, definition by definition, each with what it may cost.
 
 use super::bounds::measure_text;
-use super::parts::{DefinitionId, Reading, SourceKind};
+use super::parts::{Definition, DefinitionId, Reading, SourceId, SourceKind};
+use super::paths::{CompiledPath, PathId};
 use super::population::{Population, Worker};
-use super::witnesses::{Binding, Published, RootText, UnitWitness, Witness, Witnesses, normalized};
+use super::walks::Walk;
+use super::witnesses::{Binding, Published, RootText, RootTexts, UnitWitness, Witness, Witnesses, normalized};
 use crate::document::{Document, NodeId};
 use crate::xpath::ast::ConstantRef;
 use crate::xpath::evaluate::{Evaluator, NodeRef, Value};
-use crate::xpath::symbols::DocumentSymbols;
+use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// What a root costs, any node, and a value of it.
@@ -20,116 +23,180 @@ const VALUE: u64 = 25;
 const PATH: u64 = 10;
 /// So many bytes are copied for what a unit of the budget costs.
 const COPIED_BYTES: usize = 8;
+/// Up to so many definitions walk a path again rather than look it up.
+const FEW_DEFINITIONS: usize = 16;
+/// Lists that a document has grown beyond so many items are not kept for the next document.
+const KEPT_ITEMS: usize = 1 << 12;
+
+/// The memory that the searches of one thread use again and again. It serves one table of symbols.
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
+    symbols: DocumentSymbols,
+    cache: SymbolCache,
+    lists: Lists,
+}
+
+/// What is found in a document, for all definitions together.
+#[derive(Debug, Default)]
+struct Lists {
+    /// By source, parents first.
+    wanted: Vec<Wanted>,
+    /// Each node with the place of the node that it hangs from, among those of that definition.
+    nodes: Vec<(u32, NodeId)>,
+    /// The XML text of each root, if texts are asked for.
+    texts: Vec<RootText>,
+    /// For each node one measure for each threshold of its path.
+    measures: Vec<i64>,
+    /// The nodes that the last path selected.
+    selected: Vec<NodeId>,
+    /// The last text of a root.
+    xml: String,
+}
+
+impl Lists {
+    fn clear(&mut self) {
+        let longest = self.wanted.capacity().max(self.nodes.capacity()).max(self.selected.capacity());
+        if longest.max(self.xml.capacity() / 16) > KEPT_ITEMS {
+            *self = Lists::default();
+        }
+        self.wanted.clear();
+        self.nodes.clear();
+        self.texts.clear();
+        self.measures.clear();
+    }
+}
 
 /// A definition that a document may have nodes for.
+#[derive(Debug)]
 struct Wanted {
+    source: SourceId,
+    depth: u32,
     definition: DefinitionId,
+    /// Whether a filter has shown that the document has a node for it.
+    is_certain: bool,
     /// The place of the definition that it hangs from.
     parent: Option<usize>,
     /// Its nodes, once they have been looked for.
     found: Option<Found>,
 }
 
-/// The nodes of a definition, by the nodes that they hang from.
-#[derive(Default)]
+/// Where the nodes of a definition are in the [`Lists`], in the order of the nodes that they hang from.
+#[derive(Debug, Default)]
 struct Found {
-    /// Each with the place of the node that it hangs from, among those of that definition.
-    nodes: Vec<(u32, NodeId)>,
-    /// The XML text of each, if they are roots and it is asked for.
-    texts: Vec<RootText>,
-    /// The measures of each, one for each threshold of the path.
-    measures: Vec<i64>,
+    nodes: Range<usize>,
+    first_text: usize,
+    measures: Range<usize>,
 }
 
 /// Looks for the definitions that a document may have nodes for; `look` says in which order, and what that may cost, and
-/// `filters` what finding out which these are may cost: less makes them more.
+/// `filters` what finding out which these are may cost: less makes them more. With `texts`, roots get their XML text.
 pub(super) fn search<'d>(
     population: &Population,
     worker: &mut Worker,
     published: Published<'d>,
-    texts: bool,
+    texts: Option<&mut RootTexts>,
     filters: &mut u64,
-    look: impl FnOnce(&mut Search<'_, 'd>),
+    look: impl FnOnce(&mut Search<'_>),
 ) -> Witnesses<'d> {
-    let wanted = wanted(population, worker, published, filters);
-    if wanted.is_empty() {
+    list_wanted(population, worker, published, filters);
+    let Scratch { symbols, cache, lists } = &mut *worker.scratch;
+    if lists.wanted.is_empty() {
         return Witnesses::default();
     }
     let document = published.document;
-    let symbols = DocumentSymbols::new(document, population.paths().symbols());
-    let evaluator = Evaluator::new(document, &symbols, 0);
-    let mut search = Search { population, document, evaluator, remembered: HashMap::default(), wanted, texts, left: 0 };
+    symbols.fill_cached(document, population.paths().symbols(), cache);
+    let remembered = HashMap::default();
+    let mut search = Search { population, document, symbols, evaluator: None, remembered, lists, texts, left: 0 };
     look(&mut search);
-    search.witnesses()
+    let witnesses = search.witnesses(document);
+    search.lists.clear();
+    witnesses
 }
 
-/// The definitions that a document has nodes for or may have, with those that they hang from: by source, parents first.
-fn wanted(population: &Population, worker: &mut Worker, published: Published<'_>, filters: &mut u64) -> Vec<Wanted> {
+/// Lists the definitions that a document has nodes for or may have, with those that they hang from.
+fn list_wanted(population: &Population, worker: &mut Worker, published: Published<'_>, filters: &mut u64) {
     let parts = population.parts();
     let matches = population.satisfied(worker, published.document, published.stream, filters);
-    let snapshot = &worker.snapshot;
-    // Filters are named by the numbers of their definitions.
-    let definition = |segment: usize, number: u32| -> Option<DefinitionId> {
-        let id = snapshot.segments[segment].segment.ids().get(number).parse().ok()?;
-        let source = parts.definitions.get(id)?.key.source;
-        let SourceKind::Pattern { stream, .. } = &parts.sources[source].kind else { return None };
-        (!published.is_derived || stream.is_some()).then_some(id)
+    let (snapshot, wanted) = (&worker.snapshot, &mut worker.scratch.lists.wanted);
+    let mut add = |segment: usize, number: u32, is_certain: bool| {
+        // Filters are named by the numbers of their definitions.
+        let digits = snapshot.segments[segment].segment.ids().bytes_of(number);
+        let id = digits.iter().fold(0, |id, digit| id * 10 + DefinitionId::from(digit - b'0'));
+        let Some(source) = parts.definitions.get(id).map(|definition| definition.key.source) else { return };
+        if published.is_derived && !matches!(parts.sources[source].kind, SourceKind::Pattern { stream: Some(_), .. }) {
+            return;
+        }
+        let first = wanted.len();
+        for definition in std::iter::successors(Some(id), |at| parts.definitions[*at].key.parent) {
+            wanted.push(Wanted { source, depth: 0, definition, is_certain, parent: None, found: None });
+        }
+        wanted[first..].reverse();
+        wanted[first..].iter_mut().zip(0..).for_each(|(own, depth)| own.depth = depth);
     };
-    let undecided = matches.failures.iter().map(|failure| (failure.segment, failure.subscription));
-    let satisfied = matches.iter().map(|(segment, number)| (segment as usize, number));
-    let mut found = Vec::new();
-    for id in satisfied.chain(undecided).filter_map(|(segment, number)| definition(segment, number)) {
-        let way: Vec<DefinitionId> = std::iter::successors(Some(id), |at| parts.definitions[*at].key.parent).collect();
-        let source = parts.definitions[id].key.source;
-        found.extend(way.iter().rev().enumerate().map(|(depth, id)| (source, depth, *id)));
+    matches.iter().for_each(|(segment, number)| add(segment as usize, number, true));
+    matches.failures.iter().for_each(|failure| add(failure.segment, failure.subscription, false));
+    wanted.sort_unstable_by_key(|own| (own.order(), !own.is_certain));
+    wanted.dedup_by_key(|own| own.definition);
+    for at in 0..wanted.len() {
+        let Wanted { source, depth, definition, .. } = wanted[at];
+        if let Some(parent) = parts.definitions[definition].key.parent {
+            wanted[at].parent = wanted.binary_search_by_key(&(source, depth - 1, parent), Wanted::order).ok();
+        }
     }
-    found.sort_unstable();
-    found.dedup();
-    let places: HashMap<DefinitionId, usize, FixedState> = found.iter().map(|(_, _, id)| *id).zip(0..).collect();
-    let place = |id: DefinitionId| parts.definitions[id].key.parent.and_then(|parent| places.get(&parent).copied());
-    found.into_iter().map(|(_, _, id)| Wanted { definition: id, parent: place(id), found: None }).collect()
 }
 
 /// What has been found so far.
-pub(super) struct Search<'s, 'd> {
+pub(super) struct Search<'s> {
     population: &'s Population,
-    document: &'d Document,
-    evaluator: Evaluator<'s>,
+    document: &'s Document,
+    symbols: &'s DocumentSymbols,
+    /// Made for the first path that cannot be walked.
+    evaluator: Option<Evaluator<'s>>,
     /// Nodes by path and the node that it starts from: several definitions may ask for the same.
-    remembered: HashMap<(u32, NodeRef), Vec<NodeRef>, FixedState>,
-    wanted: Vec<Wanted>,
-    /// Whether the text of roots is asked for.
-    texts: bool,
+    remembered: HashMap<(PathId, NodeId), Vec<NodeId>, FixedState>,
+    lists: &'s mut Lists,
+    /// The texts of roots that are known, if texts are asked for.
+    texts: Option<&'s mut RootTexts>,
     /// What is left for the current definition.
     left: u64,
 }
 
-impl<'s, 'd> Search<'s, 'd> {
+impl<'s> Search<'s> {
     /// How many definitions there are to look for.
     pub(super) fn len(&self) -> usize {
-        self.wanted.len()
+        self.lists.wanted.len()
     }
 
     /// Which one it is.
     pub(super) fn definition(&self, at: usize) -> DefinitionId {
-        self.wanted[at].definition
+        self.lists.wanted[at].definition
     }
 
     /// Whether a definition has not been found, and what it hangs from has.
     pub(super) fn is_next(&self, at: usize) -> bool {
-        let Wanted { parent, found, .. } = &self.wanted[at];
-        found.is_none() && parent.is_none_or(|parent| self.wanted[parent].found.is_some())
+        let Wanted { parent, found, .. } = &self.lists.wanted[at];
+        found.is_none() && parent.is_none_or(|parent| self.lists.wanted[parent].found.is_some())
     }
 
     /// Whether all have been found.
     pub(super) fn is_done(&self) -> bool {
-        self.wanted.iter().all(|wanted| wanted.found.is_some())
+        self.lists.wanted.iter().all(|wanted| wanted.found.is_some())
     }
 
     /// Looks for the nodes of a definition, if that costs no more than `allowance`; gives what it has cost.
     pub(super) fn look(&mut self, at: usize, allowance: u64) -> u64 {
         self.left = allowance;
-        self.wanted[at].found = self.find(at);
+        let (nodes, texts, measures) = (self.lists.nodes.len(), self.lists.texts.len(), self.lists.measures.len());
+        let is_found = self.find(at).is_some();
+        let lists = &mut *self.lists;
+        if is_found {
+            let (nodes, measures) = (nodes..lists.nodes.len(), measures..lists.measures.len());
+            lists.wanted[at].found = Some(Found { nodes, first_text: texts, measures });
+        } else {
+            lists.nodes.truncate(nodes);
+            lists.texts.truncate(texts);
+            lists.measures.truncate(measures);
+        }
         allowance - self.left
     }
 
@@ -140,76 +207,100 @@ impl<'s, 'd> Search<'s, 'd> {
         rest.map(|_| ())
     }
 
-    fn find(&mut self, at: usize) -> Option<Found> {
+    /// Adds the nodes of a definition to the lists; None if that costs too much.
+    fn find(&mut self, at: usize) -> Option<()> {
         self.charge(PATH)?;
-        let population = self.population;
-        let Wanted { definition, parent, .. } = self.wanted[at];
+        let (population, document, symbols) = (self.population, self.document, self.symbols);
+        let Wanted { definition, parent, is_certain, .. } = self.lists.wanted[at];
         let definition = &population.parts().definitions[definition];
         let path = population.paths().get(definition.key.path);
-        let constants = path.constants(&definition.loosest[definition.loosest.len() - path.thresholds.len()..]);
-        let above = parent.map_or(1, |parent| self.wanted[parent].nodes().len());
-        let mut found = Found::default();
-        for place in 0..above {
-            let from = parent.map_or(NodeRef::ROOT, |parent| NodeRef::tree(self.wanted[parent].nodes()[place].1));
-            let nodes = self.nodes(definition.key.path, &constants, from)?;
-            for node in nodes.into_iter().filter(|node| !node.is_namespace()).map(NodeRef::id) {
-                let values = definition.operands.len();
-                let bytes = self.document.string_value(node).len() * values;
+        let is_known = is_certain && parent.is_none() && matches!(path.walk, Walk::DocumentElement);
+        let is_evaluated = !is_known && !matches!(path.walk, Walk::Steps(_));
+        let constants = if is_evaluated || !path.thresholds.is_empty() {
+            path.constants(&definition.loosest[definition.loosest.len() - path.thresholds.len()..])
+        } else {
+            Vec::new()
+        };
+        let above = parent.map_or(0..1, |parent| self.lists.wanted[parent].nodes());
+        for (place, from) in (0..).zip(above) {
+            self.lists.selected.clear();
+            if is_known {
+                self.lists.selected.push(document.root_element());
+            } else {
+                self.select(definition, path, &constants, parent.map_or(0, |_| self.lists.nodes[from].1))?;
+            }
+            for at in 0..self.lists.selected.len() {
+                let (node, values) = (self.lists.selected[at], definition.operands.len());
+                let bytes = document.string_value(node).len() * values;
                 self.charge(NODE + VALUE * values as u64 + (bytes / COPIED_BYTES) as u64)?;
-                found.nodes.push((place as u32, node));
+                self.lists.nodes.push((place, node));
                 for threshold in &path.thresholds {
-                    let measure =
-                        threshold.measure(&mut self.evaluator, path.query(), &constants, node, &mut self.left);
-                    found.measures.push(measure?);
+                    let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+                    let measure = threshold.measure(evaluator, path.query(), &constants, node, &mut self.left);
+                    self.lists.measures.push(measure?);
                 }
                 if parent.is_none() {
                     self.charge(ROOT)?;
-                }
-                if parent.is_none() && self.texts {
-                    let text = RootText::new(self.document, node);
-                    self.charge((text.xml.len() / COPIED_BYTES) as u64)?;
-                    found.texts.push(text);
+                    if let Some(known) = &mut self.texts {
+                        let text = known.get(document, node, &mut self.lists.xml);
+                        self.charge((text.xml.len() / COPIED_BYTES) as u64)?;
+                        self.lists.texts.push(text);
+                    }
                 }
             }
         }
-        Some(found)
+        Some(())
     }
 
-    fn nodes(&mut self, path: u32, constants: &[ConstantRef<'s>], from: NodeRef) -> Option<Vec<NodeRef>> {
+    /// Fills `selected` with the nodes that the path of a definition selects from a node.
+    fn select(
+        &mut self,
+        definition: &Definition,
+        path: &'s CompiledPath,
+        constants: &[ConstantRef<'s>],
+        from: NodeId,
+    ) -> Option<()> {
         self.charge(PATH)?;
-        // Definitions with one path may differ in its thresholds.
-        let shares = self.wanted.len() > 1 && self.population.paths().get(path).thresholds.is_empty();
-        if shares && let Some(known) = self.remembered.get(&(path, from)) {
-            let known = known.clone();
-            self.charge(known.len() as u64)?;
-            return Some(known);
+        let (document, symbols, key) = (self.document, self.symbols, (definition.key.path, from));
+        // Definitions with one path may differ in its thresholds. Two definitions are mostly a root and its child.
+        let few = if matches!(path.walk, Walk::Steps(_)) { FEW_DEFINITIONS } else { 2 };
+        let shares = self.len() > few && path.thresholds.is_empty();
+        if shares && let Some(known) = self.remembered.get(&key) {
+            self.lists.selected.extend_from_slice(known);
+            return self.charge(self.lists.selected.len() as u64);
         }
-        let query = self.population.paths().get(path).query();
-        self.evaluator.allow(self.left);
-        let value = self.evaluator.value(query, constants, from);
-        self.charge(self.evaluator.cost())?;
-        let nodes = match value.ok()? {
-            Value::Nodes(nodes) => nodes,
-            _ => Vec::new(),
-        };
+        if let Walk::Steps(steps) = &path.walk {
+            let visited = steps.select(document, symbols, from, &mut self.lists.selected);
+            self.charge(visited)?;
+        } else {
+            let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+            evaluator.allow(self.left);
+            let value = evaluator.value(path.query(), constants, NodeRef::tree(from));
+            let cost = evaluator.cost();
+            self.charge(cost)?;
+            if let Value::Nodes(nodes) = value.ok()? {
+                self.lists.selected.extend(nodes.into_iter().filter(|node| !node.is_namespace()).map(NodeRef::id));
+            }
+        }
         if shares {
-            self.charge(nodes.len() as u64)?;
-            self.remembered.insert((path, from), nodes.clone());
+            self.charge(self.lists.selected.len() as u64)?;
+            self.remembered.insert(key, self.lists.selected.clone());
         }
-        Some(nodes)
+        Some(())
     }
 
-    /// The tuples of all roots that were found.
-    fn witnesses(self) -> Witnesses<'d> {
-        let unsearched = self.wanted.iter().filter(|wanted| wanted.found.is_none());
-        let unsearched = unsearched.map(|wanted| wanted.definition).collect();
-        let mut tuples = Vec::new();
+    /// The tuples of all roots that were found; their values borrow from the document, which outlives the search.
+    fn witnesses<'d>(&self, document: &'d Document) -> Witnesses<'d> {
+        let wanted = &self.lists.wanted;
+        let unsearched = wanted.iter().filter(|own| own.found.is_none()).map(|own| own.definition).collect();
+        let roots = wanted.iter().filter(|own| own.parent.is_none()).map(|own| own.nodes().len());
+        let mut tuples = Vec::with_capacity(roots.sum());
         let mut first = 0;
-        for source in self.wanted.chunk_by(|_, next| next.parent.is_some()) {
+        for source in wanted.chunk_by(|_, next| next.parent.is_some()) {
             // How far the nodes of each definition have come.
-            let mut ends = vec![0; source.len()];
+            let mut ends: SmallVec<[usize; 8]> = SmallVec::from_elem(0, source.len());
             for root in 0..source[0].nodes().len() {
-                tuples.push(self.tuple(source, first, root, &mut ends));
+                tuples.push(self.tuple(document, source, first, root, &mut ends));
             }
             first += source.len();
         }
@@ -217,53 +308,58 @@ impl<'s, 'd> Search<'s, 'd> {
     }
 
     /// The tuple of a root; `first` is the place of the root's definition.
-    fn tuple(&self, source: &[Wanted], first: usize, root: usize, ends: &mut [usize]) -> UnitWitness<'d> {
+    fn tuple<'d>(
+        &self,
+        document: &'d Document,
+        source: &[Wanted],
+        first: usize,
+        root: usize,
+        ends: &mut [usize],
+    ) -> UnitWitness<'d> {
         let parts = self.population.parts();
-        let (mut bindings, mut values) = (Vec::new(), Vec::new());
+        let (mut bindings, mut values) = (Vec::with_capacity(source.len()), Vec::with_capacity(source.len()));
         // Of each definition its nodes that hang from this root, and where their bindings begin.
-        let mut ranges: Vec<(Range<usize>, usize)> = Vec::with_capacity(source.len());
+        let mut ranges: SmallVec<[(Range<usize>, usize); 8]> = SmallVec::new();
         for (own, end) in source.iter().zip(ends) {
+            let nodes = &self.lists.nodes[own.nodes()];
             let above = own.parent.map(|parent| ranges[parent - first].clone());
-            let rest = own.nodes()[*end..].iter();
             let count = match &above {
                 None => 1,
-                Some((above, _)) => rest.take_while(|(parent, _)| (*parent as usize) < above.end).count(),
+                Some((above, _)) => nodes[*end..].iter().take_while(|(at, _)| (*at as usize) < above.end).count(),
             };
             let (range, start) = (*end..*end + count, bindings.len());
             *end += count;
-            bindings.extend(own.nodes()[range.clone()].iter().map(|(parent, node)| Binding {
-                definition: own.definition,
-                parent: above.as_ref().map_or(0, |(above, start)| start + *parent as usize - above.start) as u32,
-                node: *node,
-            }));
-            let definition = &parts.definitions[own.definition];
-            for operand in &definition.operands {
-                let value = |at: usize, node: NodeId| match parts.operands[*operand].reading {
-                    Reading::Text(normal) => normalized(self.document.string_value(node), normal),
-                    Reading::Measure(number) => {
-                        let measures = own.found.as_ref().map_or(&[][..], |found| &found.measures);
-                        measure_text(measures[at * (measures.len() / own.nodes().len()) + number as usize]).into()
-                    }
-                };
-                let nodes = bindings[start..].iter().zip(start as u32..).zip(range.clone());
-                values.extend(nodes.map(|((binding, place), at)| Witness {
-                    operand: *operand,
-                    binding: place,
-                    value: value(at, binding.node),
-                }));
+            for (parent, node) in &nodes[range.clone()] {
+                let parent = above.as_ref().map_or(0, |(above, start)| start + *parent as usize - above.start) as u32;
+                bindings.push(Binding { definition: own.definition, parent, node: *node });
+            }
+            let measures = own.found.as_ref().map_or(&[][..], |found| &self.lists.measures[found.measures.clone()]);
+            for operand in &parts.definitions[own.definition].operands {
+                for (binding, at) in (start as u32..).zip(range.clone()) {
+                    let value = match parts.operands[*operand].reading {
+                        Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal),
+                        Reading::Measure(number) => {
+                            measure_text(measures[at * (measures.len() / nodes.len()) + number as usize]).into()
+                        }
+                    };
+                    values.push(Witness { operand: *operand, binding, value });
+                }
             }
             ranges.push((range, start));
         }
         values.sort_by_key(|witness| witness.operand);
-        let texts = source[0].found.as_ref().map(|found| &found.texts);
-        let text = texts.and_then(|texts| texts.get(root).cloned());
-        let source = parts.definitions[source[0].definition].key.source;
-        UnitWitness { source, bindings, values, text }
+        let text = source[0].found.as_ref().and_then(|found| self.lists.texts.get(found.first_text + root)).cloned();
+        UnitWitness { source: source[0].source, bindings, values, text }
     }
 }
 
 impl Wanted {
-    fn nodes(&self) -> &[(u32, NodeId)] {
-        self.found.as_ref().map_or(&[], |found| &found.nodes)
+    fn order(&self) -> (SourceId, u32, DefinitionId) {
+        (self.source, self.depth, self.definition)
+    }
+
+    /// The places of its nodes in the lists.
+    fn nodes(&self) -> Range<usize> {
+        self.found.as_ref().map_or(0..0, |found| found.nodes.clone())
     }
 }

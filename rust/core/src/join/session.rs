@@ -1,15 +1,16 @@
 //! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
 
 use super::joins::Joins;
-use super::population::Population;
+use super::population::{Population, Worker};
 use super::publish::{Message, Outcome, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
 use super::state::{Settings, State};
 use super::time::Clocks;
-use super::witnesses::{Published, Witnesses, witnesses};
+use super::witnesses::{Published, RootTexts, Witnesses, witnesses_with};
 use crate::document::{Document, DocumentError, Limits};
 use crate::matcher::{DocumentInput, process_documents};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use crate::subscriptions::{Subscriptions, View};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A document to be published.
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +52,32 @@ pub struct TakenApart<'a> {
     pub messages: Vec<Message<'a>>,
     /// Those that could not be taken apart, by number.
     pub unreadable: Vec<(u32, Unreadable)>,
+}
+
+/// What joins need of the tree of a document.
+#[derive(Debug)]
+pub struct Extract {
+    /// The timestamp that its stream declares, if it declares one.
+    time: Option<Result<i64, String>>,
+    witnesses: Witnesses<'static>,
+}
+
+impl<'a> TakenApart<'a> {
+    /// Adds a document with what a population has extracted from it.
+    pub fn add(&mut self, population: &Population, given: &Given<'a>, extract: Result<Extract, DocumentError>) {
+        let Given { number, id, arrival, input: DocumentInput { stream, now, .. }, .. } = *given;
+        let Extract { time: declared, witnesses } = match extract {
+            Ok(extract) => extract,
+            Err(error) => return self.unreadable.push((number, Unreadable::Document(error))),
+        };
+        match given.time.map(Ok).or(declared).unwrap_or_else(|| Err("the document has no timestamp".into())) {
+            Ok(time) => {
+                let version = population.version();
+                self.messages.push(Message { number, stream, id, time, arrival, now, version, witnesses });
+            }
+            Err(reason) => self.unreadable.push((number, Unreadable::Timestamp(reason))),
+        }
+    }
 }
 
 /// What was published and may still join.
@@ -127,6 +154,21 @@ impl Session {
         *self.figures.lock().unwrap_or_else(PoisonError::into_inner) = Figures::of(state);
     }
 
+    /// Stage 1 for a document whose tree is at hand; `texts` are those of this document.
+    pub fn extract(
+        &self,
+        population: &Population,
+        worker: &mut Worker,
+        document: &Document,
+        stream: Option<&str>,
+        texts: &mut RootTexts,
+    ) -> Extract {
+        let published = Published { document, stream, is_derived: false };
+        let texts = (self.results || population.publishes()).then_some(texts);
+        let witnesses = witnesses_with(population, worker, published, texts).into_owned();
+        Extract { time: self.clocks.read(document, stream, population.cost_limit()), witnesses }
+    }
+
     /// Stage 1: takes documents apart, on several threads.
     pub fn take_apart<'a>(
         &self,
@@ -135,66 +177,39 @@ impl Session {
         given: &[Given<'a>],
         threads: usize,
     ) -> TakenApart<'a> {
-        type Parts = (Option<Result<i64, String>>, Witnesses<'static>);
         let inputs: Vec<DocumentInput<'_>> = given.iter().map(|given| given.input).collect();
-        let outcomes = process_documents(
+        let extracts = process_documents(
             &inputs,
             limits,
             threads,
             || population.worker(),
-            |worker, document: &Document, stream| -> Parts {
-                let published = Published { document, stream, is_derived: false };
-                let found = witnesses(population, worker, published, self.results || population.publishes());
-                let time = self.clocks.read(document, stream, population.cost_limit());
-                (time, found.into_owned())
-            },
+            |worker, document, stream| self.extract(population, worker, document, stream, &mut RootTexts::default()),
             |worker| population.give_back(worker),
         );
         let mut taken = TakenApart::default();
-        for (given, outcome) in given.iter().zip(outcomes) {
-            let Given { number, id, arrival, .. } = *given;
-            let (declared, witnesses) = match outcome {
-                Ok(parts) => parts,
-                Err(error) => {
-                    taken.unreadable.push((number, Unreadable::Document(error)));
-                    continue;
-                }
-            };
-            let declared = declared.unwrap_or_else(|| Err("the document has no timestamp".into()));
-            let time = match given.time.map_or(declared, Ok) {
-                Ok(time) => time,
-                Err(reason) => {
-                    taken.unreadable.push((number, Unreadable::Timestamp(reason)));
-                    continue;
-                }
-            };
-            let DocumentInput { stream, now, .. } = given.input;
-            let version = population.version();
-            taken.messages.push(Message { number, stream, id, time, arrival, now, version, witnesses });
-        }
+        given.iter().zip(extracts).for_each(|(given, extract)| taken.add(population, given, extract));
         taken
     }
 
-    /// Both stages: takes documents apart and joins them, with one population. `current` gives that of the moment, and
-    /// what else has to be of the same moment, which is returned.
-    pub fn publish<'a, V>(
+    /// Both stages, with the subscriptions of one moment. `take_apart` does stage 1 with the `joins` of a view, and
+    /// whatever else it has to do with the same trees; the view is returned with what that gave.
+    pub fn publish<'a, T>(
         &self,
-        current: impl Fn() -> (Arc<Population>, V),
-        limits: &Limits,
-        given: &[Given<'a>],
-        threads: usize,
+        subscriptions: &Subscriptions,
+        mut take_apart: impl FnMut(&View) -> (Vec<Message<'a>>, T),
         how: How,
-    ) -> (V, TakenApart<'a>, Outcome) {
-        let (population, _) = current();
-        let mut taken = self.take_apart(&population, limits, given, threads);
+    ) -> (View, T, Outcome) {
+        let mut view = subscriptions.view();
+        let (mut messages, mut rest) = take_apart(&view);
         let mut state = self.lock();
-        let (latest, rest) = current();
-        if latest.version() != population.version() {
+        let latest = subscriptions.view();
+        if latest.joins.version() != view.joins.version() {
             // Somebody registered or removed joins meanwhile. Now the state waits, so it is not done in vain again.
-            taken = self.take_apart(&latest, limits, given, threads);
+            (messages, rest) = take_apart(&latest);
+            view = latest;
         }
-        let outcome = self.join_all(&latest, &mut state, std::mem::take(&mut taken.messages), how);
-        (rest, taken, outcome)
+        let outcome = self.join_all(&view.joins, &mut state, messages, how);
+        (view, rest, outcome)
     }
 
     /// Stage 2 alone: joins documents that were taken apart before.

@@ -12,6 +12,8 @@ use super::search::search;
 use crate::budget::Budget;
 use crate::document::{Document, NodeId, NodeKind, Serializer};
 use crate::xscl::ast::Normal;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -59,10 +61,28 @@ pub struct RootText {
     pub is_wrapped: bool,
 }
 
+/// The texts of the roots of one document. Each is written once, however many patterns and populations have the root.
+#[derive(Debug, Default)]
+pub struct RootTexts {
+    /// Most documents have a single root.
+    first: Option<(NodeId, RootText)>,
+    others: HashMap<NodeId, RootText, FixedState>,
+}
+
+impl RootTexts {
+    /// The text of a node, which is written in `buffer` unless it is known.
+    pub(super) fn get(&mut self, document: &Document, node: NodeId, buffer: &mut String) -> RootText {
+        match self.first.get_or_insert_with(|| (node, RootText::new(document, node, buffer))) {
+            (first, text) if *first == node => text.clone(),
+            _ => self.others.entry(node).or_insert_with(|| RootText::new(document, node, buffer)).clone(),
+        }
+    }
+}
+
 impl RootText {
-    pub(super) fn new(document: &Document, node: NodeId) -> RootText {
+    fn new(document: &Document, node: NodeId, buffer: &mut String) -> RootText {
         let kind = document.node(node).kind;
-        let mut serializer = Serializer::default();
+        let mut serializer = Serializer::reusing(std::mem::take(buffer));
         match kind {
             NodeKind::Element => serializer.copy(document, node),
             NodeKind::Attribute => {
@@ -79,7 +99,8 @@ impl RootText {
                 serializer.end();
             }
         }
-        RootText { xml: serializer.into_text().into(), is_wrapped: kind != NodeKind::Element }
+        *buffer = serializer.into_text();
+        RootText { xml: buffer.as_str().into(), is_wrapped: kind != NodeKind::Element }
     }
 
     /// What a copy of the root is in the content of an element.
@@ -146,6 +167,17 @@ pub fn witnesses<'d>(
     published: Published<'d>,
     texts: bool,
 ) -> Witnesses<'d> {
+    witnesses_with(population, worker, published, texts.then_some(&mut RootTexts::default()))
+}
+
+/// As [`witnesses`], with the `texts` that other populations have found in the document. A text that is known costs as
+/// much as a new one, so that no answer depends on these others.
+pub fn witnesses_with<'d>(
+    population: &Population,
+    worker: &mut Worker,
+    published: Published<'d>,
+    texts: Option<&mut RootTexts>,
+) -> Witnesses<'d> {
     search(population, worker, published, texts, &mut population.cost_limit(), |search| {
         let mut budget = Budget::new(population.cost_limit(), search.len());
         loop {
@@ -176,7 +208,8 @@ pub fn derived_witnesses<'d>(
     let mut own = budget.filters / FILTERS_SHARE;
     budget.filters -= own;
     let purse = &mut budget.cost;
-    let found = search(population, worker, published, texts, &mut own, |search| {
+    let mut known = RootTexts::default();
+    let found = search(population, worker, published, texts.then_some(&mut known), &mut own, |search| {
         for at in 0..search.len() {
             if search.is_next(at) {
                 let payer = Payer::Definition(search.definition(at));

@@ -34,6 +34,39 @@ pub fn process_documents<W, T: Send>(
     process_first_documents(documents, limits, threads, None, worker, process, give_back)
 }
 
+/// Does something with the tree of one document, on this thread.
+///
+/// # Errors
+/// If the document cannot be parsed.
+pub fn process_document<T>(
+    input: &DocumentInput<'_>,
+    limits: &Limits,
+    process: impl FnOnce(&Document) -> T,
+) -> Result<T, DocumentError> {
+    Parser::with_cached(limits, |parser| with_tree(parser, input, limits, process))
+}
+
+#[inline]
+fn with_tree<T>(
+    parser: &mut Parser,
+    input: &DocumentInput<'_>,
+    limits: &Limits,
+    process: impl FnOnce(&Document) -> T,
+) -> Result<T, DocumentError> {
+    let answer = |document: &mut Document| {
+        document.set_now(input.now);
+        process(document)
+    };
+    match input.parsed.and_then(|parsed| parsed.lend(limits)) {
+        Some(lent) => lent.map(|mut document| answer(&mut document)),
+        None => parser.parse_content(input.content).map(|mut document| {
+            let outcome = answer(&mut document);
+            parser.recycle(document);
+            outcome
+        }),
+    }
+}
+
 /// A bound on the size of the outcomes of one batch, in any unit.
 #[derive(Debug)]
 pub struct SizeLimit {
@@ -81,18 +114,7 @@ pub fn process_first_documents<W, T: Send>(
                 break;
             }
             for (number, input) in documents.iter().enumerate().skip(start).take(taken) {
-                let mut answer = |document: &mut Document| {
-                    document.set_now(input.now);
-                    process(&mut own, document, input.stream)
-                };
-                let outcome = match input.parsed.and_then(|parsed| parsed.lend(limits)) {
-                    Some(lent) => lent.map(|mut document| answer(&mut document)),
-                    None => parser.parse_content(input.content).map(|mut document| {
-                        let outcome = answer(&mut document);
-                        parser.recycle(document);
-                        outcome
-                    }),
-                };
+                let outcome = with_tree(parser, input, limits, |document| process(&mut own, document, input.stream));
                 done.push((number, outcome));
             }
         }

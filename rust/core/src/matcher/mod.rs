@@ -26,7 +26,7 @@ mod routing;
 mod verify;
 
 pub use answers::{Answers, Found};
-pub use batch::{DocumentInput, SizeLimit, process_documents, process_first_documents};
+pub use batch::{DocumentInput, SizeLimit, process_document, process_documents, process_first_documents};
 pub use decide::RowCounts;
 pub use inverted::{Inverted, InvertedStatistics, Settings, Worker};
 pub use results::{Failure, Matches};

@@ -16,6 +16,8 @@ use sardonyx_core::budget::Budget;
 use sardonyx_core::document::{Document, Locator, Parsed, Source};
 use sardonyx_core::fields::{self, Record};
 use sardonyx_core::index::Snapshot;
+use sardonyx_core::join::session::{Extract, Session};
+use sardonyx_core::join::witnesses::RootTexts;
 use sardonyx_core::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
 use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;
@@ -47,16 +49,21 @@ impl Answers {
 
 /// What else is asked of the documents of a batch while their trees are at hand.
 #[derive(Clone, Copy)]
-pub(super) struct Also<'a> {
+pub(crate) struct Also<'a> {
     /// The filters of targets.
-    pub(super) routing: Option<&'a Index>,
+    pub(crate) routing: Option<&'a Index>,
     /// The fields to read.
-    pub(super) fields: Option<&'a fields::Fields>,
+    pub(crate) fields: Option<&'a fields::Fields>,
+    /// The session whose joins will get the documents.
+    pub(crate) joins: Option<&'a Session>,
 }
 
-/// What is found out about a document of a batch: matches, results of transformations, the targets that want it, and
-/// its fields.
-type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>);
+/// What is found out about a document of a batch: matches, results of transformations, the targets that want it, its
+/// fields, and what joins need of it.
+type Found = (Matches, Vec<Transformed>, Option<Matches>, Option<Record>, Option<Extract>);
+
+/// The tables of a batch, how many rows they cover, and what joins need of each readable document, with its row.
+type Matched = (Vec<RecordBatch>, usize, Vec<(u32, Extract)>);
 
 /// Matches, errors, and trees with their rows.
 type Routed = (RecordBatch, RecordBatch, Vec<(u32, Parsed)>);
@@ -260,16 +267,16 @@ impl Index {
 
     /// The tables of matches, errors and targets, and how many rows they cover: all, unless `size_limit` is reached.
     #[allow(clippy::too_many_arguments)] // they are Python's
-    pub(super) fn match_inputs(
+    pub(crate) fn match_inputs(
         &self,
         view: &View,
         rows: &[Row<'_>],
         threads: usize,
         matcher: Matcher,
         sharing: u64,
-        Also { routing, fields }: Also<'_>,
+        Also { routing, fields, joins }: Also<'_>,
         size_limit: Option<&SizeLimit>,
-    ) -> Result<(Vec<RecordBatch>, usize), Failed> {
+    ) -> Result<Matched, Failed> {
         let limits = self.transform_limits().shared_by(sharing);
         let (snapshot, transformations) = (&*view.filters, &*view.transformations);
         let routes = routing.map(|index| (&index.matchers.routing, index.subscriptions.view().filters));
@@ -286,9 +293,10 @@ impl Index {
                     transformations.workers(),
                     router,
                     fields.map(fields::Fields::worker),
+                    joins.map(|_| view.joins.worker()),
                 )
             },
-            |(worker, transformers, router, reader), document, stream| {
+            |(worker, transformers, router, reader, joiner), document, stream| {
                 let routed = routes.as_ref().zip(router.as_mut());
                 let wanted = routed.map(|((routing, snapshot), own)| routing.route(own, snapshot, document, stream));
                 let matches = self.matchers.match_document(worker, snapshot, document, stream, sharing);
@@ -297,9 +305,15 @@ impl Index {
                 if let Some(size_limit) = size_limit {
                     size_limit.add(size_of_answer(&matches, &transformed, transformations, stream));
                 }
-                (matches, transformed, wanted, record)
+                let extract = joins.zip(joiner.as_mut()).map(|(session, own)| {
+                    session.extract(&view.joins, own, document, stream, &mut RootTexts::default())
+                });
+                (matches, transformed, wanted, record, extract)
             },
-            |(worker, transformers, router, reader)| {
+            |(worker, transformers, router, reader, joiner)| {
+                if let Some(own) = joiner {
+                    view.joins.give_back(own);
+                }
                 if let Some((fields, own)) = fields.zip(reader) {
                     fields.give_back(own);
                 }
@@ -318,6 +332,7 @@ impl Index {
         let mut wanted_by = routes.as_ref().map(|(_, snapshot)| MatchTable::new(snapshot));
         let mut records = fields.map(|fields| FieldTable::new(fields.fields(), rows.len()));
         let mut errors = ErrorTable::default();
+        let mut extracts = Vec::with_capacity(joins.map_or(0, |_| rows.len()));
         let mut outcomes = outcomes.into_iter();
         for (number, row) in rows.iter().enumerate() {
             let number = number as u32;
@@ -333,7 +348,8 @@ impl Index {
                 }
             };
             match outcome {
-                Some(Ok((matches, transformed, wanted, record))) => {
+                Some(Ok((matches, transformed, wanted, record, extract))) => {
+                    extracts.extend(extract.map(|extract| (number, extract)));
                     if let Some((table, record)) = records.as_mut().zip(record) {
                         table.set(number, record);
                     }
@@ -358,6 +374,6 @@ impl Index {
         let mut tables = vec![matches, errors.finish().map_err(arrow_error)?];
         tables.extend(wanted_by.map(|table| table.finish(threads)).transpose().map_err(arrow_error)?);
         tables.extend(records.map(FieldTable::finish).transpose().map_err(arrow_error)?.into_iter().flatten());
-        Ok((tables, rows.len()))
+        Ok((tables, rows.len(), extracts))
     }
 }

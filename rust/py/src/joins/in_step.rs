@@ -1,6 +1,9 @@
 //! Several join states that read the same documents, within one bound on what they make.
+//!
+//! A document is parsed once for all of its readers, and they share the text of each root, in their states too. Each
+//! reader pays for its witnesses as if it were alone, so its answers and its quotas do not depend on the others.
 
-use super::{Columns, JoinState, outcome_dict, outcome_tables};
+use super::{Columns, JoinState, add_unreadable, outcome_dict, outcome_tables};
 use crate::arrivals::Arrivals;
 use crate::arrow::Chunks;
 use crate::errors::{Failed, work};
@@ -10,13 +13,38 @@ use crate::trees::Trees;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use sardonyx_core::document::Parsed;
 use sardonyx_core::join::publish::{Outcome, Wanted};
-use sardonyx_core::join::session::How;
+use sardonyx_core::join::session::{Given, How, TakenApart, Unreadable};
+use sardonyx_core::join::witnesses::RootTexts;
+use sardonyx_core::matcher::{DocumentInput, process_document};
+use sardonyx_core::subscriptions;
 use std::collections::BTreeMap;
 
 /// Roughly the bytes of the notifications, with a copy of a result for each.
 fn size_of_notifications(outcome: &Outcome) -> usize {
     outcome.notifications.iter().map(|(_, own)| ROW_SIZE + own.result.as_deref().map_or(0, str::len)).sum()
+}
+
+/// Gives a document to one reader; `texts` are those that its earlier readers have written.
+fn join_one(
+    state: &JoinState,
+    index: &Index,
+    given: &Given<'_>,
+    texts: &mut RootTexts,
+) -> (Vec<(u32, Unreadable)>, Outcome) {
+    let take_apart = |view: &subscriptions::View| {
+        let (mut worker, mut taken) = (view.joins.worker(), TakenApart::default());
+        let extract = process_document(&given.input, index.document_limits(), |document| {
+            state.session.extract(&view.joins, &mut worker, document, given.input.stream, texts)
+        });
+        view.joins.give_back(worker);
+        taken.add(&view.joins, given, extract);
+        (taken.messages, taken.unreadable)
+    };
+    let how = How { together: false, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
+    let (_, unreadable, outcome) = state.session.publish(index.subscriptions(), take_apart, how);
+    (unreadable, outcome)
 }
 
 /// Gives each document to its readers before the next one, so that all states stop after the same document.
@@ -31,14 +59,14 @@ pub(crate) fn join_in_step<'py>(
     timestamps_us: Chunks,
     streams: Option<Chunks>,
     texts: Option<Chunks>,
-    arrivals_us: Vec<i64>,
+    arrivals_us: Arrivals,
     now_us: Option<Arrivals>,
     trees: Option<Trees>,
     size_limit: usize,
     follow_up_limit: usize,
 ) -> PyResult<(usize, Bound<'py, PyDict>)> {
     let columns = Columns::new(payloads, ids, timestamps_us, streams, texts)?;
-    let columns = Columns { arrivals: arrivals_us, now: now_us, trees, ..columns };
+    let columns = Columns { arrivals: Some(arrivals_us), now: now_us, trees, ..columns };
     let count: usize = columns.payloads.iter().map(|chunk| chunk.len()).sum();
     if readers.len() != count || readers.iter().flatten().any(|reader| *reader >= states.len()) {
         return Err(PyValueError::new_err("readers must have a list of places in states for each document"));
@@ -46,17 +74,20 @@ pub(crate) fn join_in_step<'py>(
     let (count, found) = work(py, || {
         let (mut found, mut count, mut size, mut follow_ups) = (BTreeMap::new(), count, 0, 0);
         for given in columns.given(&mut ErrorTable::default())? {
-            let mut needs_follow_up = false;
-            for reader in &readers[given.number as usize] {
+            let own = &readers[given.number as usize];
+            let tree = match (given.input.parsed, &own[..]) {
+                (None, [first, _, ..]) => Parsed::new(given.input.content, states[*first].1.get().document_limits()),
+                _ => None,
+            };
+            let input = DocumentInput { parsed: given.input.parsed.or(tree.as_ref()), ..given.input };
+            let (mut texts, mut needs_follow_up) = (RootTexts::default(), false);
+            for reader in own {
                 let (state, index) = (states[*reader].0.get(), states[*reader].1.get());
                 let (_, all, errors) = found
                     .entry(*reader)
                     .or_insert_with(|| (index.subscriptions().view(), Outcome::default(), ErrorTable::default()));
-                let wanted = Wanted { counts_only: false, output_bytes: index.output_bytes() };
-                let (how, limits) = (How { together: false, wanted }, index.document_limits());
-                let current = || (index.subscriptions().joins().snapshot(), ());
-                let ((), taken, outcome) = state.session.publish(current, limits, &[given], 1, how);
-                taken.unreadable.into_iter().for_each(|(number, reason)| errors.add(number, None, &reason.into()));
+                let (unreadable, outcome) = join_one(state, index, &Given { input, ..given }, &mut texts);
+                add_unreadable(unreadable, errors);
                 size += size_of_notifications(&outcome);
                 needs_follow_up |=
                     !(outcome.derived.is_empty() && outcome.failures.is_empty() && outcome.refused.is_empty());

@@ -1,0 +1,95 @@
+"""The answers of the core for published documents, gathered into the tables of a `BatchReport`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx.joins.reception import Arrived
+from sardonyx.joins.session import JOIN_ERRORS
+from sardonyx.notification_ids import NotificationIds
+from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, BatchReport
+
+__all__ = ["BatchTables"]
+
+
+class BatchTables:
+    """Collects the notifications, dead letters and derived documents of one call."""
+
+    def __init__(self, notification_ids: NotificationIds) -> None:
+        self._notification_ids = notification_ids
+        self._notifications: list[pa.RecordBatch] = []
+        self._letters: list[pa.RecordBatch] = []
+        self._derived: list[pa.RecordBatch] = []
+        self._repetitions = 0
+
+    def add_matches(self, tables: Sequence[pa.RecordBatch], ids: pa.Array, streams: pa.Array | None) -> None:
+        """Add the matches and errors that `_core.Index.match_batch` gave for documents with these ids and streams."""
+        matches, errors = tables
+        self._add_errors(errors, ids)
+        if not (count := matches.num_rows):
+            return
+        rows, rule = matches["document"], self._notification_ids
+        if streams is not None and rule.warns:
+            matched = pc.unique(rows)
+            rule.observe(zip(ids.take(matched).to_pylist(), streams.take(matched).to_pylist(), strict=True))
+        names, subscriptions = ids.take(rows), matches["subscription_id"].cast(pa.string())
+        own = pa.nulls(count, pa.string()) if streams is None else streams.take(rows)
+        columns = {
+            "document_id": names,
+            "subscription_id": subscriptions,
+            "notification_id": rule.make_array(names, subscriptions, own),
+            "documents": pa.ListArray.from_arrays(pa.repeat(pa.scalar(0, pa.int32()), count + 1), names[:0]),
+            "kind": pa.repeat("match", count),
+        }
+        if "result" in matches.schema.names:
+            columns["result"] = matches["result"]
+        self._notifications.append(_batch(NOTIFICATIONS_SCHEMA, **columns))
+
+    def add_joined(self, said: dict[str, Any], arrived: Arrived | None) -> None:
+        """Add what `_core.JoinState` said of documents, or of an advance."""
+        self._repetitions += said["repetitions"]
+        if (found := said["notifications"]).num_rows:
+            documents = found["document_ids"]
+            self._notifications.append(
+                _batch(
+                    NOTIFICATIONS_SCHEMA,
+                    document_id=documents.values.take(pc.subtract(documents.offsets[1:], 1)),
+                    subscription_id=found["subscription_id"],
+                    notification_id=found["notification_id"],
+                    result=found["result"],
+                    documents=documents,
+                    kind=pa.repeat("match", found.num_rows),
+                )
+            )
+        if (errors := said["errors"]).num_rows and arrived is not None:
+            is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
+            self._add_errors(errors.filter(is_own), arrived.ids)
+        if (derived := said["derived"]).num_rows:
+            named = {name: derived[name] for name in ("document_id", "payload", "stream")}
+            self._derived.append(_batch(DERIVED_SCHEMA, **named, timestamp=derived["timestamp_us"]))
+
+    def _add_errors(self, errors: pa.RecordBatch, ids: pa.Array) -> None:
+        if errors.num_rows:
+            reasons = {name: errors[name] for name in DEAD_LETTERS_SCHEMA.names[1:]}
+            self._letters.append(_batch(DEAD_LETTERS_SCHEMA, document_id=ids.take(errors["document"]), **reasons))
+
+    def report(self, documents: int) -> BatchReport:
+        """The report of a call that was given so many documents."""
+        return BatchReport(
+            pa.Table.from_batches(self._notifications, NOTIFICATIONS_SCHEMA),
+            pa.Table.from_batches(self._letters, DEAD_LETTERS_SCHEMA),
+            documents,
+            self._repetitions,
+            pa.Table.from_batches(self._derived, DERIVED_SCHEMA),
+        )
+
+
+def _batch(schema: pa.Schema, **columns: pa.Array) -> pa.RecordBatch:
+    """A batch with the types of a schema; columns that are not given are null."""
+    count = len(columns["document_id"])
+    given = [columns[each.name] if each.name in columns else pa.nulls(count, each.type) for each in schema]
+    return pa.RecordBatch.from_arrays(given, schema=schema)

@@ -1,0 +1,192 @@
+"""Documents that arrive for joins, as the columns that the core takes: from `Document`s, or from an Arrow table."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from sardonyx import _core
+from sardonyx.errors import EncodingError
+from sardonyx.inputs.parsed import trees_of
+from sardonyx.inputs.payloads import arrivals_us, payload_array
+from sardonyx.model import DeadLetter, Document, is_unicode, to_microseconds
+from sardonyx.settings import JoinSettings, microseconds
+
+__all__ = ["Arrived", "Reception", "document_columns", "payloads_of", "unnamed"]
+
+
+class Arrived(NamedTuple):
+    """Documents with their arrival. Any number of sessions may join them."""
+
+    payloads: pa.Array | pa.ChunkedArray
+    ids: pa.Array
+    """Null for an id that is not Unicode."""
+    timestamps_us: pa.Array
+    """Null where the stream declares the time."""
+    streams: pa.Array | None
+    texts: pa.Array | None
+    """The documents that are null among the payloads because they are text."""
+    arrivals_us: pa.Array | int
+    """When joins received each document, or all of them."""
+    now_us: pa.Array | int
+    """The `Document.arrival` of each document, or of all."""
+    trees: list[_core.Tree | None] | None = None
+
+    @property
+    def columns(self) -> tuple[pa.Array, pa.Array, pa.Array, pa.Array | None, pa.Array | None]:
+        """Payloads, ids, timestamps, streams and texts."""
+        return self[:5]
+
+    def slice(self, start: int, end: int) -> Arrived:
+        """Some consecutive documents; no payload is copied."""
+        if start == 0 and end >= len(self.payloads):
+            return self
+        own: list[Any] = [each if each is None or isinstance(each, int) else each[start:end] for each in self]
+        return Arrived(*own)
+
+
+class Reception:
+    """Gives documents their time of arrival, and a timestamp if they need one. For one thread.
+
+    In a replay the time is each document's `arrival`, so that joins refuse the documents that they refused then.
+    """
+
+    def __init__(self, settings: JoinSettings, *, is_replay: bool = False) -> None:
+        self._declared, self._is_replay = list(settings.timestamps or ()), is_replay
+        self._ahead_us = microseconds(settings.ahead)
+        self._arrival = 0
+
+    def _arrives(self, is_dated: bool, arrival: datetime | None = None) -> int:
+        """When a document arrives that comes now; if that is its timestamp, it is later than the one before."""
+        if self._is_replay and arrival is not None:
+            now = max(to_microseconds(arrival), self._arrival)
+        else:
+            now = time.time_ns() // 1000
+        least = self._arrival if is_dated else self._arrival + 1
+        # Clocks are set back a little at times. One that is set back by more was wrong before.
+        self._arrival = least if now < least <= now + self._ahead_us else now
+        return self._arrival
+
+    def receive(self, documents: Sequence[Document], now: datetime) -> Arrived:
+        """Convert documents; those without an arrival arrive `now`."""
+        times = [d.timestamp and to_microseconds(d.timestamp) for d in documents]
+        if self._is_replay or None in times:
+            each = [self._arrives(d.timestamp is not None, d.arrival) for d in documents]
+            for at, document in enumerate(documents):
+                if document.timestamp is None and document.stream not in self._declared:
+                    times[at] = each[at]
+            arrivals = pa.array(each, pa.int64())
+        else:
+            arrivals = self._arrives(True)
+        payloads, texts = payloads_of(documents)
+        streams = [d.stream for d in documents]
+        return Arrived(
+            payloads,
+            _texts([d.document_id for d in documents], pa.string()),
+            pa.array(times, pa.int64()),
+            None if streams.count(None) == len(streams) else pa.array(streams, pa.string()),
+            texts,
+            arrivals,
+            arrivals_us([d.arrival for d in documents], now),
+            trees_of([d.payload for d in documents]),
+        )
+
+    def receive_table(self, documents: pa.Table) -> Arrived:
+        """Convert rows of `document_columns`; those without an arrival arrive now."""
+        payloads, *others = documents.columns
+        ids, times, streams, own = (each.combine_chunks() for each in others)
+        arrivals = self._arrives(times.null_count == 0)
+        if times.null_count:
+            is_undated = pc.is_null(times)
+            arrivals = pc.cumulative_sum(is_undated.cast(pa.int64()), start=pa.scalar(arrivals, pa.int64()))
+            self._arrival = arrivals[-1].as_py()
+            says_itself = pc.is_in(streams, pa.array(self._declared, pa.string()))
+            times = pc.if_else(pc.and_not(is_undated, says_itself), arrivals, times)
+        now_us = time.time_ns() // 1000
+        return Arrived(
+            payloads,
+            ids,
+            times,
+            None if streams.null_count == len(streams) else streams,
+            None,
+            arrivals,
+            now_us if own.null_count == len(own) else own.fill_null(now_us),
+        )
+
+
+def payloads_of(documents: Sequence[Document]) -> tuple[pa.Array, pa.Array | None]:
+    """Documents as the core's state of joins takes them: those given as bytes, and beside them those given as text.
+
+    Text that is not Unicode is in neither.
+    """
+    payloads = [d.payload for d in documents]
+    if not any(issubclass(each, str) for each in set(map(type, payloads))):
+        return pa.array(payloads, pa.large_binary()), None
+    binary = pa.array([None if isinstance(each, str) else each for each in payloads], pa.large_binary())
+    return binary, _texts([each if isinstance(each, str) else None for each in payloads], pa.large_string())
+
+
+def unnamed(documents: Sequence[Document]) -> list[DeadLetter]:
+    """The dead letters of those documents that cannot be joined because their id is not Unicode."""
+    message = "the id has a lone surrogate, with which joins cannot keep it"
+    names = (each.document_id for each in documents)
+    return [DeadLetter.of(EncodingError(message, document_id=name)) for name in names if not is_unicode(name)]
+
+
+def _texts(texts: Sequence[str | None], kind: pa.DataType) -> pa.Array:
+    """An array in which text that is not Unicode is null."""
+    if not all(map(str.isascii, filter(None, texts))):
+        texts = [each if each is not None and is_unicode(each) else None for each in texts]
+    return pa.array(texts, kind)
+
+
+def document_columns(documents: Any) -> pa.Table:
+    """Payloads, ids, timestamps in microseconds, streams and arrivals in microseconds, of a table of documents.
+
+    Missing ids are made up; other missing values are null. Raises `TypeError` for a missing or wrong column.
+
+    >>> document_columns({"payload": ["<a/>"], "document_id": ["m1"]}).to_pylist()
+    [{'payload': '<a/>', 'document_id': 'm1', 'timestamp': None, 'stream': None, 'arrival': None}]
+    """
+    needed = "publish_batch needs an Arrow table with the column 'payload'"
+    if isinstance(documents, Sequence | Document | pa.Array | pa.ChunkedArray):
+        raise TypeError(f"{needed}, not {type(documents).__name__}; use publish_many for a sequence of documents")
+    table = pa.table(documents)
+    if "payload" not in table.column_names:
+        raise TypeError(f"{needed}; this table has {', '.join(map(repr, table.column_names)) or 'no column'}")
+    ids = _names(table, "document_id")
+    if ids.null_count:
+        rows = pc.cumulative_sum(pa.repeat(1, len(ids))).cast(pa.string())
+        ids = pc.coalesce(ids, pc.binary_join_element_wise(uuid.uuid4().hex, rows, "-"))
+    return pa.table(
+        {
+            "payload": payload_array(table["payload"]),
+            "document_id": ids,
+            "timestamp": _moments(table, "timestamp"),
+            "stream": _names(table, "stream"),
+            "arrival": _moments(table, "arrival"),
+        }
+    )
+
+
+def _names(table: pa.Table, name: str) -> pa.Array | pa.ChunkedArray:
+    if name not in table.column_names or pa.types.is_null(kind := table[name].type):
+        return pa.nulls(table.num_rows, pa.string())
+    values = kind.value_type if pa.types.is_dictionary(kind) else kind
+    if values not in (pa.string(), pa.large_string(), pa.string_view()):
+        raise TypeError(f"column {name!r} has the type {kind}; cast it to string")
+    return table[name].cast(pa.string())
+
+
+def _moments(table: pa.Table, name: str) -> pa.Array | pa.ChunkedArray:
+    if name not in table.column_names or pa.types.is_null(kind := table[name].type):
+        return pa.nulls(table.num_rows, pa.int64())
+    if not pa.types.is_timestamp(kind):
+        raise TypeError(f"column {name!r} has the type {kind}; cast it to timestamp")
+    return table[name].cast(options=pc.CastOptions(pa.timestamp("us", kind.tz), allow_time_truncate=True)).cast("int64")

@@ -1,0 +1,49 @@
+//! One parse of each document for the filters, the transformations and the joins of an index.
+
+use super::{Columns, JoinState, Published, add_unreadable};
+use crate::errors::Failed;
+use crate::index::{Also, Index};
+use crate::matchers::Matcher;
+use crate::matches::ErrorTable;
+use arrow_array::RecordBatch;
+use pyo3::prelude::*;
+use sardonyx_core::join::session::{How, TakenApart};
+use sardonyx_core::subscriptions::View;
+
+/// The arguments `matcher`, `sharing` and `routing` of `Index.match_batch`.
+#[derive(FromPyObject)]
+pub(super) struct Matching(String, u64, Option<Py<Index>>);
+
+impl JoinState {
+    /// Publishes documents, and gives the tables of `Index.match_batch` too. Only these report what cannot be parsed.
+    /// A document without an id is matched, but not joined.
+    pub(super) fn published_and_matched(
+        &self,
+        index: &Index,
+        columns: &Columns,
+        threads: usize,
+        how: How,
+        Matching(matcher, sharing, routing): &Matching,
+    ) -> Result<(Published, Vec<RecordBatch>), Failed> {
+        let matcher = Matcher::named(matcher)?;
+        let also = Also { routing: routing.as_ref().map(Py::get), fields: None, joins: Some(&self.session) };
+        let rows = columns.rows()?;
+        let given = columns.given_of(&rows, None)?;
+        let take_apart = |view: &View| match index.match_inputs(view, &rows, threads, matcher, *sharing, also, None) {
+            Ok((tables, _, extracts)) => {
+                let mut taken = TakenApart { messages: Vec::with_capacity(extracts.len()), unreadable: Vec::new() };
+                for (number, extract) in extracts {
+                    if let Some(given) = &given[number as usize] {
+                        taken.add(&view.joins, given, Ok(extract));
+                    }
+                }
+                (taken.messages, Ok((tables, taken.unreadable)))
+            }
+            Err(failed) => (Vec::new(), Err(failed)),
+        };
+        let (view, matched, outcome) = self.session.publish(index.subscriptions(), take_apart, how);
+        let ((tables, unreadable), mut errors) = (matched?, ErrorTable::default());
+        add_unreadable(unreadable, &mut errors);
+        Ok(((view, outcome, errors), tables))
+    }
+}
