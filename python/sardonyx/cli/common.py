@@ -55,7 +55,8 @@ def pairs(what: str) -> Callable[[click.Context, click.Parameter, tuple[str, ...
 
 def _moment(_context: click.Context, parameter: click.Parameter, text: str | None) -> datetime | None:
     try:
-        return None if text is None else parse_time(text, small_numbers=False)
+        # Event times may come from a logical clock, whose small numbers count as seconds.
+        return None if text is None else parse_time(text, small_numbers=parameter.name == "until")
     except ValueError as error:
         raise click.BadParameter(str(error), param=parameter) from None
 
@@ -66,6 +67,13 @@ ARRIVAL = click.option(
     "[default: now]",
 )  # fmt: skip
 """The option that makes answers repeatable."""
+
+UNTIL = click.option(
+    "--until", callback=_moment, metavar="TIME",
+    help="The event time through which the documents are complete: the absences, totals and NEXT pairs that are due "
+    "up to and including it are reported.  [default: the largest timestamp]",
+)  # fmt: skip
+"""The option that ends event time for a bounded input."""
 
 
 def sources_option(
