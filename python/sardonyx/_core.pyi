@@ -591,8 +591,11 @@ class JoinState:
         document with a null id is not joined.
 
         Keys: record batches `notifications` (`document`, `subscription_id`, `notification_id`, `document_ids`, `nodes`,
-        `timestamp_us`, `result`), `derived` (`document`, `stream`, `document_id`, `timestamp_us`, `payload`) and
-        `errors` (as `Index.match_batch`), the number of `repetitions`, and the `view` with which they were joined.
+        `timestamp_us`, `result`, `kind`, and `time_us`, the due time, which is null for matches), `derived`
+        (`document`, `stream`, `document_id`, `timestamp_us`, `payload`, and `budget`, which is equal for those that
+        share one) and `errors` (as `Index.match_batch`, and `document_id`), the number of `repetitions`, and the `view`
+        with which they were joined. For what a deadline causes, `document` is the one that moved the watermark, and an
+        error's `document_id` names the document that the deadline was about; otherwise it is null.
         """
     def count(
         self,
@@ -633,6 +636,24 @@ class JoinState:
 
         `as_written` is for the witnesses of releases up to 0.2.0, which kept thresholds in the paths of blocks.
         """
+    def advance(
+        self, index: Index, time_us: int, now_us: int, held: Sequence[str] | None = None, limit: int | None = None
+    ) -> dict[str, Any]:
+        """Fire what is due before a time, without moving the watermark. The answer is as of `publish`; `document` is 0.
+
+        Deadlines that read a `held` stream, every stream, or a stream derived from these stay open. No further deadline
+        fires once there are `limit` notifications, errors and derived documents.
+        """
+    def due_before(self, time_us: int, most: int) -> int:
+        """How many deadlines are due before a time, counted up to `most`."""
+    def pending(self, index: Index, subscription_id: str, limit: int) -> tuple[int, list[tuple[list[str], int]]]:
+        """How many things a subscription waits for, and the document ids and due times of the `limit` earliest."""
+    @property
+    def clock_us(self) -> int | None:
+        """The largest timestamp so far. Does not wait for documents that are being joined."""
+    @property
+    def next_deadline_us(self) -> int | None:
+        """The earliest due time; None if nothing is pending. Does not wait for documents that are being joined."""
     def save(self, index: Index) -> bytes:
         """The state as bytes, and what it means."""
     def restore(self, index: Index, saved: bytes) -> tuple[list[str], list[str]]:

@@ -44,6 +44,7 @@ from sardonyx.model import (
     MatchedNode,
     Notification,
     Subscription,
+    to_microseconds,
 )
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import BatchReport, MatchReport, MatchResult, PublishReport, RegisterReport, omitted_nodes
@@ -600,6 +601,23 @@ class Broker(OldBroker):
                 found.add_matches(matched, arrived.ids, arrived.streams)
         return found.report(table.num_rows)
 
+    def advance(self, time: datetime) -> PublishReport:
+        """Declare that no more documents are expected before `time`, and report all that is due before it.
+
+        That is: absences whose window ends before `time`, totals and `NEXT` pairs, and what other subscriptions make of
+        their published results. A time without a zone is in UTC. The watermark does not move: a document behind `time`
+        is still accepted, and retracts nothing. Nothing is reported twice. Other threads may publish meanwhile. Raises
+        `TypeError` if `time` is no `datetime`.
+        """
+        if not isinstance(time, datetime):
+            raise TypeError(f"time is {time!r}; it must be a datetime")
+        notifications: list[Notification] = []
+        letters: list[DeadLetter] = []
+        now = datetime.now(UTC)
+        joined = self._session.advance(self._index, to_microseconds(time), now)
+        self._complete(joined, now, None, notifications, letters)
+        return PublishReport(tuple(notifications), tuple(letters), 0, joined.repetitions, joined.derived)
+
     def _joins(self, view: _core.View) -> bool:
         """Whether joins get the next documents: they do from the first on that is published while there is a join."""
         self._has_joined = self._has_joined or view.joins > 0
@@ -620,7 +638,7 @@ class Broker(OldBroker):
     ) -> None:
         """Match the documents that joins published. Those of one origin share its budget and its arrival."""
         derived = said["derived"]
-        for siblings, start, end in sharing(derived["document"].to_pylist()) if derived.num_rows else ():
+        for siblings, start, end in sharing(derived["budget"].to_pylist()) if derived.num_rows else ():
             some = derived[start:end]
             given = (some["payload"], some["stream"], self._workers(threads), self._matcher, said["view"], siblings)
             arrivals = now_us if isinstance(now_us, int) else now_us.take(some["document"])
@@ -639,7 +657,7 @@ class Broker(OldBroker):
         """Add what joins found, and then what filters and transformations make of their published results."""
         notifications.extend(joined.notifications)
         letters.extend(joined.dead_letters)
-        for siblings, start, end in sharing(joined.origins):
+        for siblings, start, end in sharing(joined.budgets):
             some = joined.derived[start:end]
             self._notify(some, now, threads, joined.view, notifications, letters, shares * siblings)
 

@@ -10,7 +10,7 @@ import reprlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 from sardonyx import _core
 from sardonyx.compat.members import OldSubscription, id_keyword
@@ -215,6 +215,10 @@ class Notification:
     """The XML text that a transformation or join made; None for filters."""
     documents: tuple[str, ...] = ()
     """The ids of the joined documents, one for each block; `document_id` is the last of them."""
+    kind: Literal["match", "absence", "total"] = "match"
+    """What happened: documents matched, a partner did not come in time, or a total crossed its threshold."""
+    due: datetime | None = None
+    """In UTC, the end of an absence's window, or the time at which a total crossed its threshold; None for a match."""
 
     @classmethod
     def of(cls, document_id: str, subscription_id: str, result: str | None = None, position: int = 0) -> Notification:

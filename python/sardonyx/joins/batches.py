@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx.joins.reception import Arrived
-from sardonyx.joins.session import JOIN_ERRORS
+from sardonyx.joins.session import JOIN_ERRORS, named_errors
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.reports import DEAD_LETTERS_SCHEMA, DERIVED_SCHEMA, NOTIFICATIONS_SCHEMA, BatchReport
 
@@ -62,12 +62,14 @@ class BatchTables:
                     notification_id=found["notification_id"],
                     result=found["result"],
                     documents=documents,
-                    kind=pa.repeat("match", found.num_rows),
+                    kind=found["kind"],
+                    due=found["time_us"],
                 )
             )
-        if (errors := said["errors"]).num_rows and arrived is not None:
+        if (errors := said["errors"]).num_rows:
             is_own = pc.or_(pc.is_in(errors["kind"], pa.array(JOIN_ERRORS)), pc.is_valid(errors["subscription_id"]))
-            self._add_errors(errors.filter(is_own), arrived.ids)
+            own = named_errors(errors.filter(is_own), None if arrived is None else arrived.ids)
+            self._letters.append(_batch(DEAD_LETTERS_SCHEMA, **{name: own[name] for name in own.schema.names}))
         if (derived := said["derived"]).num_rows:
             named = {name: derived[name] for name in ("document_id", "payload", "stream")}
             self._derived.append(_batch(DERIVED_SCHEMA, **named, timestamp=derived["timestamp_us"]))

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from datetime import datetime
+from itertools import groupby, repeat
 from typing import Any
 
 import pyarrow as pa
@@ -26,6 +27,7 @@ __all__ = [
     "dated",
     "from_microseconds",
     "join_in_step",
+    "named_errors",
     "to_microseconds",
 ]
 
@@ -41,6 +43,14 @@ def sharing(origins: Sequence[int]) -> Iterator[tuple[int, int, int]]:
         end = start + sum(1 for _ in rows)
         yield count, start, end
         start = end
+
+
+def named_errors(errors: pa.RecordBatch, ids: pa.Array | None) -> pa.RecordBatch:
+    """The errors of a join state, with `document_id` filled in from the `ids` of the batch, and without `document`."""
+    names = errors["document_id"]
+    if ids is not None and names.null_count:
+        names = names.fill_null(ids.take(errors["document"]).cast(names.type))
+    return errors.drop_columns(["document", "document_id"]).append_column("document_id", names)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,14 +69,17 @@ class Joined:
     """Documents received before."""
     view: _core.View
     """The subscriptions of the moment in which they were joined."""
+    budgets: tuple[int, ...] = ()
+    """For each derived document a number, for `sharing`: those of one document or of one deadline share a budget."""
 
     @classmethod
-    def of(cls, said: dict[str, Any], arrived: Arrived) -> Joined:
-        """What the core said of some documents."""
+    def of(cls, said: dict[str, Any], arrived: Arrived | int) -> Joined:
+        """What the core said of some documents, or of an advance at the moment `arrived`, in microseconds."""
         derived, errors = said["derived"], said["errors"]
         if not (said["notifications"].num_rows or derived.num_rows or errors.num_rows):
             return cls((), (), (), (), said["repetitions"], said["view"])
-        rows, now_us = derived.to_pylist(), arrived.now_us
+        ids, now_us = (None, arrived) if isinstance(arrived, int) else (arrived.ids, arrived.now_us)
+        rows = derived.to_pylist()
         made = [
             Document(
                 row["document_id"],
@@ -78,8 +91,8 @@ class Joined:
             for row in rows
         ]
         letters = [
-            DeadLetter(document_id=arrived.ids[error.pop("document")].as_py(), **error)
-            for error in errors.to_pylist()
+            DeadLetter(**error)
+            for error in named_errors(errors, ids).to_pylist()
             if error["kind"] in JOIN_ERRORS or error["subscription_id"] is not None
         ]
         return cls(
@@ -89,6 +102,7 @@ class Joined:
             tuple(letters),
             said["repetitions"],
             said["view"],
+            tuple(row["budget"] for row in rows),
         )
 
 
@@ -124,6 +138,13 @@ class JoinSession:
         What is wrong with a document altogether (not well-formed, ...) is not reported here but where it is matched.
         """
         return Joined.of(self.publish(index, arrived, together, threads), arrived)
+
+    def advance(
+        self, index: _core.Index, time_us: int, now: datetime, held: Sequence[str] = (), limit: int | None = None
+    ) -> Joined:
+        """Fire what is due before a time; derived documents arrive `now`. See `_core.JoinState.advance`."""
+        now_us = to_microseconds(now)
+        return Joined.of(self.state.advance(index, time_us, now_us, list(held), limit), now_us)
 
     def _check_time(self) -> None:
         self._small_times.see(self.state.watermark_us, self._lateness_us)
@@ -172,6 +193,11 @@ def _notifications(table: pa.RecordBatch) -> list[Notification]:
     columns = [table[name].to_pylist() for name in ("subscription_id", "notification_id")]
     results = table["result"]
     texts: list[str | None] = [*results.dictionary.to_pylist(), None]
+    due: Iterable[datetime | None] = repeat(None)
+    kinds: Iterable[Any] = repeat("match")
+    if (times := table["time_us"]).null_count < len(times):
+        due = (None if us is None else from_microseconds(us) for us in times.to_pylist())
+        kinds = table["kind"].to_pylist()
     return [
         Notification(
             document_id=ids[end - 1],
@@ -179,8 +205,10 @@ def _notifications(table: pa.RecordBatch) -> list[Notification]:
             notification_id=notification_id,
             result=texts[-1 if text is None else text],
             documents=tuple(ids[start:end]),
+            kind=kind,
+            due=time,
         )
-        for start, end, subscription_id, notification_id, text in zip(
-            ends, ends[1:], *columns, results.indices.to_pylist(), strict=False
+        for start, end, subscription_id, notification_id, text, kind, time in zip(
+            ends, ends[1:], *columns, results.indices.to_pylist(), kinds, due, strict=False
         )
     ]

@@ -1,6 +1,7 @@
 //! The joins of an index, beside its filters and transformations, and the state that they need.
 
 pub(crate) mod in_step;
+mod time;
 mod with_filters;
 
 use self::with_filters::Matching;
@@ -30,7 +31,7 @@ use pyo3::types::{PyBytes, PyDict, PyMapping};
 use sardonyx_core::index::bytes::Read;
 use sardonyx_core::join::budget::Excess;
 use sardonyx_core::join::publish::{Message, Outcome, Reason, Refusal, Wanted};
-use sardonyx_core::join::results::hexadecimal;
+use sardonyx_core::join::results::{Kind, hexadecimal};
 use sardonyx_core::join::saved::{encode_witnesses, message};
 use sardonyx_core::join::session::{Given, How, Session, Unreadable};
 use sardonyx_core::join::state::Settings;
@@ -58,8 +59,10 @@ impl From<&Reason> for Fields {
     fn from(reason: &Reason) -> Fields {
         match reason {
             Reason::Result(error) => error.clone().into(),
-            Reason::Excess(excess @ Excess::State(_)) => Fields::new("state_limit", excess.to_string()),
-            Reason::Excess(excess) => Fields::new("cost_limit", excess.to_string()),
+            Reason::Excess(Excess::State(_)) | Reason::Undecided(Excess::State(_)) => {
+                Fields::new("state_limit", reason.to_string())
+            }
+            Reason::Excess(_) | Reason::Undecided(_) => Fields::new("cost_limit", reason.to_string()),
         }
     }
 }
@@ -351,6 +354,30 @@ impl JoinState {
         outcome_dict(py, tables, repetitions)
     }
 
+    /// Fires what is due before a time, without moving the watermark.
+    #[pyo3(signature = (index, time_us, now_us, held=None, limit=None))]
+    fn advance<'py>(
+        &self,
+        py: Python<'py>,
+        index: &Index,
+        time_us: i64,
+        now_us: i64,
+        held: Option<Vec<String>>,
+        limit: Option<usize>,
+    ) -> PyResult<Bound<'py, PyDict>> {
+        self.advanced(py, index, [time_us, now_us], &held.unwrap_or_default(), limit.unwrap_or(usize::MAX))
+    }
+
+    /// How many deadlines are due before a time, counted up to `most`.
+    fn due_before(&self, py: Python<'_>, time_us: i64, most: usize) -> PyResult<usize> {
+        work(py, || Ok(self.session.due_before(time_us, most)))
+    }
+
+    /// What a subscription waits for.
+    fn pending(&self, py: Python<'_>, index: &Index, subscription_id: &str, limit: usize) -> PyResult<time::Pending> {
+        self.pending_of(py, index, subscription_id, limit)
+    }
+
     /// The state and what it means, as bytes; `restore` takes them.
     fn save<'py>(&self, py: Python<'py>, index: &Index) -> PyResult<Bound<'py, PyBytes>> {
         let bytes = work(py, || Ok(self.session.save(index.subscriptions().joins())))?;
@@ -376,6 +403,18 @@ impl JoinState {
     #[getter]
     fn watermark_us(&self) -> Option<i64> {
         self.session.figures().watermark
+    }
+
+    /// The largest timestamp in microseconds; None before the first document.
+    #[getter]
+    fn clock_us(&self) -> Option<i64> {
+        self.session.figures().clock
+    }
+
+    /// The earliest due time in microseconds; None if nothing is pending.
+    #[getter]
+    fn next_deadline_us(&self) -> Option<i64> {
+        self.session.figures().next_deadline
     }
 }
 
@@ -447,7 +486,18 @@ pub(crate) fn outcome_tables(outcome: Outcome, mut errors: ErrorTable) -> Result
     add_errors(&outcome, &mut errors);
     let notifications = notification_table(&outcome).map_err(arrow_error)?;
     let derived = derived_table(&outcome).map_err(arrow_error)?;
-    Ok(([notifications, derived, errors.finish().map_err(arrow_error)?], outcome.repetitions))
+    Ok(([notifications, derived, error_table(&outcome, errors).map_err(arrow_error)?], outcome.repetitions))
+}
+
+/// Errors that end with the failures of an outcome, and a column with the ids of the documents that timers failed on.
+fn error_table(outcome: &Outcome, errors: ErrorTable) -> Result<RecordBatch, ArrowError> {
+    let table = errors.finish()?;
+    let others = std::iter::repeat_n(None, table.num_rows() - outcome.failures.len());
+    let ids: StringArray =
+        others.chain(outcome.failures.iter().map(|failure| failure.document_id.as_deref())).collect();
+    let fields = table.schema_ref().fields().iter().zip(table.columns());
+    let columns = fields.map(|(field, column)| (field.name().as_str(), column.clone(), field.is_nullable()));
+    RecordBatch::try_from_iter_with_nullable(columns.chain([("document_id", Arc::new(ids) as ArrayRef, true)]))
 }
 
 pub(crate) fn outcome_dict<'py>(
@@ -567,6 +617,9 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
         times.append_value(notification.time);
     }
     let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
+    let all = || outcome.notifications.iter().map(|(_, notification)| notification);
+    let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
+    let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
     let columns: Vec<(&str, ArrayRef, bool)> = vec![
         ("document", Arc::new(documents.finish()), false),
         ("subscription_id", Arc::new(subscriptions.finish()), false),
@@ -575,6 +628,8 @@ fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
         ("nodes", Arc::new(nodes.finish()), false),
         ("timestamp_us", Arc::new(times.finish()), false),
         ("result", Arc::new(results), true),
+        ("kind", Arc::new(kinds), false),
+        ("time_us", Arc::new(due), true),
     ];
     RecordBatch::try_from_iter_with_nullable(columns)
 }
@@ -585,7 +640,10 @@ fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
     let mut ids = StringBuilder::new();
     let mut texts = LargeStringBuilder::new();
     let mut times = Int64Builder::new();
+    let (mut budgets, mut budget) = (UInt32Builder::new(), 0);
     for (number, derived) in &outcome.derived {
+        budget += u32::from(derived.is_first);
+        budgets.append_value(budget);
         documents.append_value(*number);
         streams.append_value(&derived.stream);
         ids.append_value(&derived.id);
@@ -598,6 +656,7 @@ fn derived_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
         ("document_id", Arc::new(ids.finish()), false),
         ("timestamp_us", Arc::new(times.finish()), false),
         ("payload", Arc::new(texts.finish()), false),
+        ("budget", Arc::new(budgets.finish()), false),
     ];
     RecordBatch::try_from_iter_with_nullable(columns)
 }

@@ -118,7 +118,7 @@ class JoinEngine:
         if not (joined.notifications or joined.dead_letters or joined.derived):
             return None
         notifications, letters = list(joined.notifications), list(joined.dead_letters)
-        for shares, start, end in sharing(joined.origins):
+        for shares, start, end in sharing(joined.budgets):
             some = joined.derived[start:end]
             report, names = broker.match_batch(some, threads=1, shares=shares), [each.document_id for each in some]
             notifications += report.notifications(names, [each.stream for each in some], broker.notification_ids)

@@ -36,7 +36,7 @@ def joined_rows(
     yield _rows(notifications, document_id=last)
     yield error_rows(document_ids, errors)
     derived, count = said["derived"], 16
-    for shares, first, end in sharing(derived.column("document").to_pylist()):
+    for shares, first, end in sharing(derived.column("budget").to_pylist()):
         rest = derived.slice(first, end - first)
         while part := rest.slice(0, count):
             yield from (rows := list(_matched(index, part, shares, rule, arrival_us)))

@@ -62,6 +62,17 @@ pub enum Excess {
     State(u64),
 }
 
+impl Excess {
+    /// The setting that was exceeded, with its value.
+    pub fn setting(&self) -> String {
+        match self {
+            Excess::Cost(limit) => format!("cost_limit = {limit}"),
+            Excess::Output(limit) => format!("output_bytes = {limit}"),
+            Excess::State(limit) => format!("state_bytes = {limit}"),
+        }
+    }
+}
+
 /// So many times more may a payer spend than it is known to need.
 const GROWTH: u64 = 2;
 /// From this attempt on only those are heard that had enough before.

@@ -294,6 +294,18 @@ impl State {
         }
     }
 
+    /// Nodes of one or two tuples that satisfy a query, as a result for its subscriptions.
+    pub(super) fn found(&self, query: QueryId, sides: [Option<&Tuple>; 2], nodes: Given) -> Found {
+        let tuples = || sides.into_iter().flatten();
+        let documents = tuples().flat_map(|tuple| &tuple.parts).map(|part| {
+            let entry = &self.documents[part.document];
+            let (stream, id, text) = (entry.stream.clone(), entry.id.clone(), part.text.clone());
+            FoundDocument { stream, id, time: entry.time, root: part.root, text }
+        });
+        let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
+        Found { query, version, since: 0, due: None, documents: documents.collect(), nodes }
+    }
+
     /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.
     fn give(
         &mut self,
@@ -329,18 +341,7 @@ impl State {
             if run.joined.counts_only && !query.subscriptions.iter().any(publishes) {
                 run.joined.count += 1;
             } else {
-                let documents = tuples().flat_map(|tuple| &tuple.parts).map(|part| {
-                    let entry = &self.documents[part.document];
-                    let (stream, id, text) = (entry.stream.clone(), entry.id.clone(), part.text.clone());
-                    FoundDocument { stream, id, time: entry.time, root: part.root, text }
-                });
-                let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
-                run.joined.found.push(Found {
-                    query: id,
-                    version,
-                    documents: documents.collect(),
-                    nodes: nodes.clone(),
-                });
+                run.joined.found.push(self.found(id, sides, nodes.clone()));
             }
         }
         if let (Some(source), [Some(left), Some(right)]) = (found, sides) {

@@ -2,11 +2,13 @@
 
 use super::budget::{Budget, Excess, Limits, Payer};
 use super::parts::{DefinitionId, QueryId};
+use super::passing::{Fired, Passing, pass};
 use super::population::Population;
 use super::query::{Shape, SubscriptionId};
-use super::results::{Notification, READ_BYTES, Results, hexadecimal, notification_id, own_limits};
+use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, notification_id, own_limits};
 use super::state::{Admission, Arrived, Found, Settings, State, StateFull};
 use super::time::{MOMENTS, duration, written};
+use super::timers::Until;
 use super::witnesses::{Published, Witnesses, derived_witnesses};
 use crate::document::parse_str;
 use crate::transform::error::TransformError;
@@ -47,6 +49,8 @@ pub struct Derived {
     pub time: i64,
     /// Its text.
     pub text: Arc<str>,
+    /// Whether it is the first that a document or a timer has led to. Those up to the next first share one budget.
+    pub is_first: bool,
 }
 
 /// Why a document was not heard.
@@ -95,6 +99,12 @@ pub enum Reason {
     /// There was no budget for it.
     #[error(transparent)]
     Excess(#[from] Excess),
+    /// A deadline has passed, but a limit may have hidden a partner.
+    #[error(
+        "the subscription is undecided at its deadline, and reports nothing for this document: it or a possible \
+         partner met a limit ({}); raise that limit", .0.setting()
+    )]
+    Undecided(Excess),
 }
 
 /// A subscription that failed on a document.
@@ -106,6 +116,15 @@ pub struct Failure {
     pub subscription_id: Arc<str>,
     /// Why.
     pub error: Reason,
+    /// If a timer failed, the id of the document that it was about.
+    pub document_id: Option<Arc<str>>,
+}
+
+impl Failure {
+    /// The failure of a subscription on the document with a number.
+    pub fn new(number: u32, subscription_id: Arc<str>, error: Reason) -> Failure {
+        Failure { number, subscription_id, error, document_id: None }
+    }
 }
 
 /// What a batch led to.
@@ -158,7 +177,8 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
     }
     // Whatever order they come in, the answer is the same.
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
-    let mut latest: Option<i64> = None;
+    // The largest clock, with the number of its document and the time at which that is joined.
+    let mut latest: Option<(i64, u32, i64)> = None;
     for message in batch {
         if let Some(refusal) = unbelievable(state.settings(), &message) {
             outcome.refused.push((message.number, refusal));
@@ -166,13 +186,20 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
         }
         let Message { number, stream, id, time, arrival, now, version, witnesses } = message;
         let (time, clock) = state.stamped(time, arrival);
-        latest = latest.max(Some(clock));
+        latest = latest.max(Some((clock, number, now)));
         let Witnesses { tuples, unsearched } = witnesses;
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
         outcome.add(hear_all(population, state, number, &arrived, now, unsearched, wanted));
     }
-    if let Some(latest) = latest {
-        state.advance(latest);
+    if let Some((clock, number, now)) = latest {
+        if state.timers.count() > 0 {
+            let watermark =
+                state.clock().map_or(clock, |own| own.max(clock)).saturating_sub(state.settings().lateness_us);
+            let passing =
+                Passing { until: Until::Watermark(watermark), number, now, held: &[], limit: usize::MAX, wanted };
+            outcome.add(pass(population, state, passing));
+        }
+        state.advance(clock);
     }
     outcome
 }
@@ -199,6 +226,37 @@ pub(super) fn hear_all(
     unsearched: Vec<DefinitionId>,
     wanted: Wanted,
 ) -> Outcome {
+    within_budget(population, state, number, now, unsearched, wanted, |hearing| hearing.hear(arrived))
+}
+
+/// Makes notifications of what a timer found, and joins the documents that its results are, with the budget of a document.
+pub(super) fn tell_fired(population: &Population, state: &mut State, fired: Fired, passing: &Passing<'_>) -> Outcome {
+    let Passing { number, now, wanted, .. } = *passing;
+    let mut outcome = Outcome::default();
+    if !fired.found.is_empty() {
+        outcome = within_budget(population, state, number, now, Vec::new(), wanted, |hearing| {
+            hearing.tell(&fired.found);
+            true
+        });
+    }
+    outcome.failures.extend(fired.failures);
+    for failure in &mut outcome.failures {
+        (failure.number, failure.document_id) = (number, fired.document_id.clone());
+    }
+    outcome
+}
+
+/// Does `first`, which says whether anything was heard, and joins the documents that come of it. Where the budget does not
+/// suffice, all is undone, and tried again without the most expensive subscriptions.
+fn within_budget(
+    population: &Population,
+    state: &mut State,
+    number: u32,
+    now: i64,
+    unsearched: Vec<DefinitionId>,
+    wanted: Wanted,
+    first: impl Fn(&mut Hearing<'_>) -> bool,
+) -> Outcome {
     let Settings { cost_limit, state_bytes, .. } = *state.settings();
     let room = state.room() as u64;
     let limits = Limits { cost: cost_limit, output: wanted.output_bytes, state: state_bytes as u64, room };
@@ -216,20 +274,16 @@ pub(super) fn hear_all(
             outcome: Outcome::default(),
             derived: VecDeque::new(),
         };
-        let is_heard = hearing.hear(arrived);
+        let is_heard = first(&mut hearing);
         while let Some(next) = hearing.derived.pop_front() {
             hearing.hear_derived(&next);
-            hearing.outcome.derived.push((number, next));
+            hearing.outcome.derived.push((number, Derived { is_first: hearing.outcome.derived.is_empty(), ..next }));
         }
         let mut outcome = hearing.outcome;
         if budget.settle(population) {
             if is_heard {
                 let undecided = budget.undecided(population).into_iter();
-                outcome.failures.extend(undecided.map(|(subscription_id, excess)| Failure {
-                    number,
-                    subscription_id,
-                    error: excess.into(),
-                }));
+                outcome.failures.extend(undecided.map(|(id, excess)| Failure::new(number, id, excess.into())));
             }
             return outcome;
         }
@@ -334,7 +388,9 @@ impl Hearing<'_> {
                 (bytes, cost) = (bytes.saturating_sub(FREE_BYTES), 0);
                 self.askers(found.query)
             });
-            let is_there = |asker: &&Asker| population.subscriptions()[asker.number].since <= found.version;
+            let is_there = |asker: &&Asker| {
+                (found.since..=found.version).contains(&population.subscriptions()[asker.number].since)
+            };
             for asker in askers.iter().filter(is_there) {
                 let payer = self.payer(asker.number);
                 if self.budget.output.charge(payer.clone(), bytes as u64) && self.budget.cost.charge(payer, cost) {
@@ -414,8 +470,7 @@ impl Hearing<'_> {
                 Ok(Some(text)) => Some(text),
                 Ok(None) => return,
                 Err(error) => {
-                    let subscription_id = subscription.id.clone();
-                    self.outcome.failures.push(Failure { number: self.number, subscription_id, error: error.into() });
+                    self.outcome.failures.push(Failure::new(self.number, subscription.id.clone(), error.into()));
                     return;
                 }
             }
@@ -423,14 +478,14 @@ impl Hearing<'_> {
             None
         };
         let name = notification_id(&subscription.id, found);
-        let time = found.documents.iter().map(|document| document.time).max().unwrap_or_default();
+        let time = found.due.or_else(|| found.documents.iter().map(|document| document.time).max()).unwrap_or_default();
         if let (Some(stream), Some(text)) = (&subscription.publish, &text) {
             let cost = DOCUMENT + (text.len() / READ_BYTES) as u64;
             if !self.budget.cost.charge(payer.clone(), cost) || !self.budget.output.charge(payer, text.len() as u64) {
                 return;
             }
             let (stream, id, text) = (stream.clone(), hexadecimal(&name), text.clone());
-            self.derived.push_back(Derived { stream, id, time, text });
+            self.derived.push_back(Derived { stream, id, time, text, is_first: false });
         }
         if self.counts_only {
             self.outcome.count += 1;
@@ -443,6 +498,7 @@ impl Hearing<'_> {
             nodes: found.nodes.to_vec(),
             result: text.filter(|_| wants_results),
             time,
+            kind: if found.due.is_some() { Kind::Absence } else { Kind::Match },
         };
         self.outcome.notifications.push((self.number, notification));
     }

@@ -16,6 +16,28 @@ use std::sync::Arc;
 /// The element around the roots of blocks.
 const RESULT: &str = "result";
 
+/// What a notification tells of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Documents that satisfy a query.
+    Match,
+    /// A partner that did not come in time.
+    Absence,
+    /// A total that has crossed a threshold.
+    Total,
+}
+
+impl Kind {
+    /// The name that users see.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Match => "match",
+            Kind::Absence => "absence",
+            Kind::Total => "total",
+        }
+    }
+}
+
 /// The news that documents satisfy a join.
 #[derive(Clone, Debug)]
 pub struct Notification {
@@ -29,8 +51,10 @@ pub struct Notification {
     pub nodes: Vec<NodeId>,
     /// Its result, if results are made; subscriptions that ask the same share it.
     pub result: Option<Arc<str>>,
-    /// The latest timestamp of its documents.
+    /// The latest timestamp of its documents; of an absence, the end of its window.
     pub time: i64,
+    /// What it tells of.
+    pub kind: Kind,
 }
 
 /// A hash of a subscription and of what it is told of, equal in every process and on every machine.

@@ -1,6 +1,7 @@
 //! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
 
 use super::joins::Joins;
+use super::passing::{Passing, Pending, pass};
 use super::population::{Population, Worker};
 use super::publish::{Message, Outcome, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
@@ -95,6 +96,10 @@ pub struct Session {
 pub struct Figures {
     /// Documents before it are late; none: there was no document yet.
     pub watermark: Option<i64>,
+    /// The largest timestamp of a document.
+    pub clock: Option<i64>,
+    /// The earliest due time.
+    pub next_deadline: Option<i64>,
     /// Counters and sizes, by name.
     pub counts: Vec<(&'static str, u64)>,
 }
@@ -112,6 +117,7 @@ impl Figures {
             ("join_expired_units", counters.expired),
             ("join_pairs", counters.pairs),
             ("join_proofs", counters.proofs),
+            ("join_deadlines", state.timers().count() as u64),
             ("join_state_documents", documents as u64),
             ("join_state_units", tuples as u64),
             ("join_state_values", values as u64),
@@ -124,7 +130,8 @@ impl Figures {
             ("join_decision_misses", decisions.misses),
             ("join_decision_clears", decisions.clears),
         ];
-        Figures { watermark: state.watermark(), counts }
+        let next_deadline = state.timers().first().map(|timer| timer.due);
+        Figures { watermark: state.watermark(), clock: state.clock(), next_deadline, counts }
     }
 }
 
@@ -231,6 +238,26 @@ impl Session {
         }
         self.note(state);
         total
+    }
+
+    /// Fires what is due, with the subscriptions of one moment, which are returned. The watermark does not move.
+    pub fn advance(&self, subscriptions: &Subscriptions, passing: Passing<'_>) -> (View, Outcome) {
+        let mut state = self.lock();
+        let view = subscriptions.view();
+        let outcome = pass(&view.joins, &mut state, passing);
+        self.note(&state);
+        (view, outcome)
+    }
+
+    /// How many timers are due before a time, counted up to `most`.
+    pub fn due_before(&self, time: i64, most: usize) -> usize {
+        self.lock().timers().iter().take(most).take_while(|timer| timer.due < time).count()
+    }
+
+    /// How many things a subscription waits for, and the first `limit` of them, earliest first.
+    pub fn pending(&self, joins: &Joins, subscription_id: &str, limit: usize) -> (usize, Vec<Pending>) {
+        let mut state = self.lock();
+        state.pending(&joins.snapshot(), subscription_id, limit)
     }
 
     /// The state and what it means, as bytes.

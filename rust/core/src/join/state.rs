@@ -2,12 +2,14 @@
 
 use super::buckets::Shard;
 use super::budget::{Payer, Purse};
+use super::flows::Flows;
 use super::frequent::{FREQUENT_BYTES, Frequent};
 use super::node_choice::Given;
 use super::parts::SourceId;
 use super::population::Population;
 use super::sets::{Classes, Decisions};
 use super::slab::Slab;
+use super::timers::Timers;
 use super::tuple::{Cell, DocumentEntry, DocumentId, Head, NOT_POSTED, Part, Tuple};
 use super::values::{Posting, TupleId, ValueId, Values};
 use super::witnesses::{Binding, RootText, UnitWitness, Witness};
@@ -105,6 +107,10 @@ pub struct Found {
     pub query: u32,
     /// The oldest version by which one of the documents was taken apart.
     pub version: u64,
+    /// It is for the query's subscriptions that were registered with a version from this one to `version`.
+    pub since: u64,
+    /// When it became due, unless it is a match of documents.
+    pub due: Option<i64>,
     /// A document for each block.
     pub documents: SmallVec<[FoundDocument; 2]>,
     /// The nodes that the query gives out.
@@ -163,6 +169,8 @@ pub struct State {
     pub(super) stamp: u32,
     pub(super) newest: i64,
     pub(super) counters: Counters,
+    pub(super) timers: Timers,
+    pub(super) flows: Arc<Flows>,
     expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
     /// Documents that are not late when they come again.
     seen: BTreeSet<(i64, Name)>,
@@ -202,6 +210,8 @@ impl State {
             stamp: 0,
             newest: i64::MIN,
             counters: Counters::default(),
+            timers: Timers::default(),
+            flows: Arc::default(),
             expiry: BinaryHeap::new(),
             seen: BTreeSet::new(),
             clock: None,
@@ -229,6 +239,11 @@ impl State {
         self.counters
     }
 
+    /// What waits for time to pass.
+    pub fn timers(&self) -> &Timers {
+        &self.timers
+    }
+
     /// How many documents, tuples, values and classes are kept.
     pub fn sizes(&self) -> [usize; 4] {
         [self.documents.count(), self.tuples.count(), self.values.count(), self.classes.count()]
@@ -241,7 +256,7 @@ impl State {
 
     /// What the state takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.unit_bytes + self.values.memory_bytes() + self.frequent.len() * FREQUENT_BYTES
+        self.unit_bytes + self.values.memory_bytes() + self.frequent.len() * FREQUENT_BYTES + self.timers.memory_bytes()
     }
 
     /// What what chains find may still take: half of the state belongs to documents, whatever there is to be found.
