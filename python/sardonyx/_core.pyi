@@ -220,8 +220,14 @@ class Index:
         """The stream in the `PUBLISH` clause of a join; None for every other id."""
     def join_extent(self, subscription_id: str) -> tuple[list[str], int | None] | None:
         """The streams that a join names, and its longest window in microseconds (None: INF); None for other ids."""
+    def join_outline(self, subscription_id: str) -> dict[str, Any] | None:
+        """What a join asks; None for other ids. It parses the query again.
+
+        `blocks` (the path of each root), `streams` (None: every stream), `operators` (`join`, `followed_by`, `next`,
+        `absence`), `window_us` (of the last operator or the total; None: INF), `having` and `reads_derived`.
+        """
     def last_block_stream(self, subscription_id: str) -> str | None:
-        """The stream that the last block of a join reads; None if it reads every one, and for other ids."""
+        """The stream of a join's last block that is not absent; None if it reads every one, and for other ids."""
     def ids(self) -> Any:
         """Arrow array (capsule interface) of the live subscription ids."""
     def compact(self) -> None:

@@ -367,10 +367,18 @@ impl Index {
             let view = self.subscriptions.view();
             Ok(view.joins.find(subscription_id).map(|join| {
                 let keys = join.steps.iter().map(|step| &view.joins.queries()[*step].key);
-                let window = keys.filter(|key| key.left.is_some()).map(|key| key.window).max().unwrap_or(0);
+                let window = keys.map(|key| key.window).max().unwrap_or(0);
                 (join.reads.iter().map(ToString::to_string).collect(), (window != i64::MAX).then_some(window))
             }))
         })
+    }
+
+    fn join_outline<'py>(&self, py: Python<'py>, subscription_id: &str) -> PyResult<Option<Bound<'py, PyDict>>> {
+        let found = work(py, || {
+            let view = self.subscriptions.view();
+            Ok(view.joins.find(subscription_id).map(|join| sardonyx_core::join::outline::outline(&view.joins, join)))
+        })?;
+        found.map(|outline| crate::joins_explained::outline_dict(py, &outline)).transpose()
     }
 
     fn last_block_stream(&self, py: Python<'_>, subscription_id: &str) -> PyResult<Option<String>> {

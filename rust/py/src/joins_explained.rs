@@ -11,6 +11,7 @@ use sardonyx_core::document::{Document, Limits};
 use sardonyx_core::join::Population;
 use sardonyx_core::join::buckets::Serial;
 use sardonyx_core::join::explain::{Explanation, GivenDocument, explain};
+use sardonyx_core::join::outline::Outline;
 use sardonyx_core::join::parts::{DefinitionId, SourceKind};
 use sardonyx_core::join::witnesses::UnitWitness;
 use sardonyx_core::xscl::ast::OperatorKind;
@@ -72,6 +73,24 @@ pub(crate) fn explanation_dict<'py>(
     Ok(dict)
 }
 
+/// An outline as a dictionary.
+pub(crate) fn outline_dict<'py>(py: Python<'py>, outline: &Outline) -> PyResult<Bound<'py, PyDict>> {
+    let operators = outline.operators.iter().map(|kind| match kind {
+        OperatorKind::Join => "join",
+        OperatorKind::FollowedBy => "followed_by",
+        OperatorKind::Next => "next",
+        OperatorKind::Absence => "absence",
+    });
+    let dict = PyDict::new(py);
+    dict.set_item("blocks", outline.blocks.iter().map(|(path, _)| &**path).collect::<Vec<_>>())?;
+    dict.set_item("streams", outline.blocks.iter().map(|(_, stream)| stream.as_deref()).collect::<Vec<_>>())?;
+    dict.set_item("operators", operators.collect::<Vec<_>>())?;
+    dict.set_item("window_us", outline.window_us)?;
+    dict.set_item("having", outline.having.as_deref())?;
+    dict.set_item("reads_derived", outline.reads_derived)?;
+    Ok(dict)
+}
+
 /// The distinct queries of two blocks: what `sardonyx.relational.joins.reference` evaluates.
 pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult<Bound<'py, PyList>> {
     let population = population.without_bounds();
@@ -102,11 +121,8 @@ pub(crate) fn queries<'py>(py: Python<'py>, population: &Population) -> PyResult
         let dict = PyDict::new(py);
         dict.set_item("query", id)?;
         dict.set_item("template", 0)?;
-        let operator = match key.kind {
-            OperatorKind::Join => "JOIN",
-            OperatorKind::FollowedBy => "FOLLOWED BY",
-        };
-        dict.set_item("operator", operator)?;
+        dict.set_item("operator", key.kind.name())?;
+        dict.set_item("has_condition", key.condition.is_some())?;
         dict.set_item("window_us", (key.window < i64::MAX).then_some(key.window))?;
         dict.set_item("left", nodes(&query.left.nodes))?;
         dict.set_item("right", nodes(&query.right.nodes))?;

@@ -23,6 +23,13 @@ pub struct Dimension {
     pub operand: OperandId,
 }
 
+impl Dimension {
+    /// The measure with this number that a condition takes of both tuples. It sorts behind the measures of operands.
+    pub(super) fn of_condition(number: u32) -> Dimension {
+        Dimension { is_left: true, operand: (1 << 31) + number }
+    }
+}
+
 /// What a query asks of a measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Bound {
@@ -60,6 +67,12 @@ impl Measures {
             }
         }
         measures
+    }
+
+    /// Replaces the measures that a condition has taken.
+    pub(super) fn set_condition(&mut self, measures: impl Iterator<Item = i64>) {
+        self.0.truncate(self.0.partition_point(|(own, _)| *own < Dimension::of_condition(0)));
+        self.0.extend((0..).map(Dimension::of_condition).zip(measures));
     }
 
     fn get(&self, dimension: Dimension) -> Option<i64> {

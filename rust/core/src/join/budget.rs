@@ -5,6 +5,7 @@
 //! came of the document is undone, and it is heard again without the most expensive. So a subscription gets all of
 //! its notifications, or none and an error that says so.
 
+use super::conditions::FormId;
 use super::parts::{DefinitionId, EdgeId, QueryId, SourceId, SourceKind};
 use super::population::Population;
 use super::query::SubscriptionId;
@@ -21,6 +22,8 @@ pub enum Payer {
     Chain(SourceId),
     /// Queries that ask for no other equalities than these.
     Edges(Arc<[EdgeId]>),
+    /// Queries whose conditions have this form.
+    Condition(FormId),
     /// A query.
     Query(QueryId),
     /// A subscription.
@@ -307,7 +310,7 @@ fn leave_out_queries(population: &Population, left_out: &mut HashMap<Payer, Exce
     }
     for (id, query) in population.queries().iter() {
         let nodes = query.left.nodes.iter().chain(&query.right.nodes).map(|node| Payer::Definition(*node));
-        let mut needed = nodes.chain(query.key.left.map(Payer::Chain));
+        let mut needed = nodes.chain(query.key.left.map(Payer::Chain)).chain(query.form.map(Payer::Condition));
         if let Some(excess) = needed.find_map(|payer| left_out.get(&payer).copied()) {
             left_out.entry(Payer::Query(id)).or_insert(excess);
         }

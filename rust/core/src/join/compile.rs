@@ -1,15 +1,16 @@
 //! From a parsed join to queries over shared parts.
 
 use super::bounds::{Bound, Dimension};
+use super::conditions::{Condition, Expression, Input, Need};
 use super::parts::{DefinitionId, DefinitionKey, OperandId, Parts, Reading, SourceId, SourceKind};
 use super::paths::{Bounds, PathId, Paths, join};
-use super::query::{Held, Output, QueryKey, Side};
+use super::query::{Held, Output, QueryKey, Side, Total};
 use super::reduce::{Reduced, reduce};
 use crate::xpath::error::XPathError;
 use crate::xpath::parser::StaticContext;
-use crate::xscl::ast::{JoinQuery, NodeAt, Normal, Operator, OperatorKind, Select};
+use crate::xscl::ast::{self, Aggregate, JoinQuery, NodeAt, Normal, Operator, OperatorKind, Select};
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// The path of the root of what a query found.
@@ -21,6 +22,7 @@ pub(super) struct Compiled {
     pub(super) key: QueryKey,
     pub(super) left: Side,
     pub(super) right: Side,
+    pub(super) compared: Box<[Output]>,
     pub(super) repeats: bool,
     pub(super) held: Held,
     /// Definitions that documents have to be searched for.
@@ -52,16 +54,59 @@ impl Tuple {
     }
 }
 
+/// An operator with its condition compiled, before its nodes have definitions.
+pub(super) struct Prepared<'q> {
+    operator: &'q Operator,
+    /// The expression of its condition, and what that reads of which nodes.
+    condition: Option<(Expression, Vec<(NodeAt, Reading)>)>,
+}
+
+impl<'q> Prepared<'q> {
+    pub(super) fn new(
+        operator: &'q Operator,
+        paths: &mut Paths,
+        context: &StaticContext<'_>,
+    ) -> Result<Prepared<'q>, XPathError> {
+        let Some((expression, needs)) = operator.condition.as_ref().map(Expression::new) else {
+            return Ok(Prepared { operator, condition: None });
+        };
+        let read = |need: &Need| Ok((need.at, Reading::Whole(paths.intern_as_written(&need.path, context)?)));
+        let readings = needs.iter().map(read).collect::<Result<_, XPathError>>()?;
+        Ok(Prepared { operator, condition: Some((expression, readings)) })
+    }
+}
+
+/// What a total reads of which nodes: its keys, then the value that it aggregates.
+pub(super) fn total_readings(
+    total: &ast::Total,
+    paths: &mut Paths,
+    context: &StaticContext<'_>,
+) -> Result<Vec<(NodeAt, Reading)>, XPathError> {
+    let mut whole = |operand: ast::Operand| {
+        let expression = match operand.normal {
+            Normal::Exact => ".",
+            Normal::Spaces => "normalize-space(.)",
+            Normal::Lower => "lower-case(.)",
+            Normal::SpacesLower => "lower-case(normalize-space(.))",
+        };
+        Ok((operand.at, Reading::Whole(paths.intern_as_written(expression, context)?)))
+    };
+    let mut readings = total.keys.iter().map(|key| whole(key.operand)).collect::<Result<Vec<_>, XPathError>>()?;
+    match total.value {
+        Some(value) if total.aggregate == Aggregate::Sum => readings.push(whole(value)?),
+        Some(value) => readings.push((value.at, Reading::Text(value.normal))),
+        None => {}
+    }
+    Ok(readings)
+}
+
 impl<'q> Blocks<'q> {
     /// Reduces the blocks of a query to the nodes that it compares or gives out.
     pub(super) fn new(query: &'q JoinQuery, stream: Option<&'q Arc<str>>) -> Blocks<'q> {
         let mut used: Vec<Vec<bool>> = query.blocks.iter().map(|block| vec![false; block.nodes.len()]).collect();
-        let mut mark = |at: NodeAt| used[usize::from(at.block)][usize::from(at.node)] = true;
-        for equality in query.operators.iter().flat_map(|operator| &operator.equalities) {
-            mark(equality.left.at);
-            mark(equality.right.at);
+        for at in query.operators.iter().flat_map(Operator::nodes).chain(outputs(query)) {
+            used[usize::from(at.block)][usize::from(at.node)] = true;
         }
-        outputs(query).into_iter().for_each(mark);
         let reduced = query.blocks.iter().zip(&used).map(|(block, used)| reduce(block, used)).collect();
         Blocks { query, reduced, used, stream }
     }
@@ -80,14 +125,18 @@ impl<'q> Blocks<'q> {
         // Parsed before anything is counted: what fails leaves nothing behind.
         let mut interned: Vec<((PathId, Bounds), PathId)> = Vec::with_capacity(reduced.nodes.len());
         let mut whole: Vec<String> = Vec::with_capacity(reduced.nodes.len());
+        // A series adds up what passes one threshold, so totals share nothing between thresholds.
+        let mut intern = |path: &str| match self.query.total {
+            Some(_) => Ok((paths.intern_as_written(path, context)?, Bounds::new())),
+            None => paths.intern(path, context),
+        };
         for node in &reduced.nodes {
             whole.push(match node.parent {
                 None => node.path.clone(),
                 Some(parent) => join(&whole[usize::from(parent)], &node.path),
             });
-            let own = paths.intern(&node.path, context)?;
-            let from_root =
-                if node.parent.is_none() { own.0 } else { paths.intern(&whole[whole.len() - 1], context)?.0 };
+            let own = intern(&node.path)?;
+            let from_root = if node.parent.is_none() { own.0 } else { intern(&whole[whole.len() - 1])?.0 };
             interned.push((own, from_root));
         }
         let (source, _) = parts.source(SourceKind::Pattern { stream, path: interned[0].1 });
@@ -122,9 +171,8 @@ impl<'q> Blocks<'q> {
 
     /// The nodes left of operator `number + 1` that are looked at later: what step `number` has to give out.
     pub(super) fn needed_after(&self, number: usize) -> Vec<NodeAt> {
-        let later = self.query.operators[number + 1..].iter().flat_map(|operator| &operator.equalities);
-        let left = later.map(|equality| equality.left.at);
-        let mut needed: Vec<NodeAt> = left
+        let later = self.query.operators[number + 1..].iter().flat_map(Operator::nodes);
+        let mut needed: Vec<NodeAt> = later
             .chain(outputs(self.query))
             .filter(|at| usize::from(at.block) <= number + 1 && self.used[usize::from(at.block)][usize::from(at.node)])
             .collect();
@@ -140,10 +188,27 @@ impl<'q> Blocks<'q> {
 }
 
 fn outputs(query: &JoinQuery) -> Vec<NodeAt> {
-    match &query.select {
-        Select::Roots => (0..query.blocks.len() as u16).map(|block| NodeAt { block, node: 0 }).collect(),
-        Select::Construct { variables, .. } => variables.clone(),
+    if let Some(total) = &query.total {
+        return distinct(total.keys.iter().map(|key| key.operand).chain(total.value).map(|operand| operand.at));
     }
+    let present = query.blocks.len() as u16 - u16::from(query.is_absence());
+    let selected = match &query.select {
+        Select::Roots => (0..present).map(|block| NodeAt { block, node: 0 }).collect(),
+        Select::Construct { variables, .. } => variables.clone(),
+    };
+    match query.operators.last() {
+        // Each choice of the compared nodes is absent by itself.
+        Some(last) if query.is_absence() => {
+            distinct(selected.into_iter().chain(last.nodes().filter(|at| at.block < present)))
+        }
+        _ => selected,
+    }
+}
+
+/// Nodes in their order, each once.
+fn distinct(nodes: impl Iterator<Item = NodeAt>) -> Vec<NodeAt> {
+    let mut seen: HashSet<NodeAt, FixedState> = HashSet::default();
+    nodes.filter(|at| seen.insert(*at)).collect()
 }
 
 /// What an operator left of another gives out, as a source; `given` are its nodes in the order of its outputs.
@@ -165,24 +230,24 @@ pub(super) fn found(query: u32, given: &[NodeAt], parts: &mut Parts, held: &mut 
 /// The operand of a definition; of what a query found, also those of the nodes that it was found with.
 pub(super) fn operand(
     definition: DefinitionId,
-    normal: Normal,
+    reading: Reading,
     parts: &mut Parts,
     outputs_of: &dyn Fn(u32) -> Vec<Output>,
     held: &mut Held,
 ) -> OperandId {
-    let operand = parts.operand(definition, Reading::Text(normal));
+    let operand = parts.operand(definition, reading);
     held.operands.push(operand);
     let key = parts.definitions[definition].key.clone();
     if let SourceKind::Found(query) = parts.sources[key.source].kind {
         let origin = outputs_of(query)[key.path as usize];
-        self::operand(origin.definition, normal, parts, outputs_of, held);
+        self::operand(origin.definition, reading, parts, outputs_of, held);
     }
     operand
 }
 
 /// A query of one operator.
 pub(super) fn pair(
-    operator: &Operator,
+    Prepared { operator, condition }: Prepared<'_>,
     left: &Tuple,
     right: &Tuple,
     given: &[NodeAt],
@@ -196,10 +261,23 @@ pub(super) fn pair(
         let [a, b] = sides.map(|(tuple, side)| {
             let definition = tuple.known[&side.at];
             wanted.push(definition);
-            operand(definition, side.normal, parts, outputs_of, &mut held)
+            operand(definition, Reading::Text(side.normal), parts, outputs_of, &mut held)
         });
         held.edges.push(parts.edge(a, b));
     }
+    let output = |at: &NodeAt| match left.known.get(at) {
+        Some(definition) => Output { is_left: true, definition: *definition },
+        None => Output { is_left: false, definition: right.known[at] },
+    };
+    let read: Vec<Output> = condition.iter().flat_map(|(_, readings)| readings).map(|(at, _)| output(at)).collect();
+    wanted.extend(read.iter().map(|node| node.definition));
+    let condition = condition.map(|(expression, readings)| {
+        let inputs = read.iter().zip(readings).map(|(node, (_, reading))| Input {
+            is_left: node.is_left,
+            operand: operand(node.definition, reading, parts, outputs_of, &mut held),
+        });
+        Condition::new(expression, inputs.collect())
+    });
     let mut edges = held.edges.clone();
     edges.sort_unstable();
     edges.dedup();
@@ -207,18 +285,13 @@ pub(super) fn pair(
         let edges = edges.iter().map(|edge| &parts.edges[*edge]);
         edges.map(|edge| parts.operands[if is_left { edge.left } else { edge.right }].definition).collect()
     };
-    let outputs: Box<[Output]> = given
-        .iter()
-        .map(|at| match left.known.get(at) {
-            Some(definition) => Output { is_left: true, definition: *definition },
-            None => Output { is_left: false, definition: right.known[at] },
-        })
-        .collect();
+    let outputs: Box<[Output]> = given.iter().map(output).collect();
     wanted.extend(
         outputs.iter().map(|output| output.definition).filter(|id| parts.definitions[*id].key.parent.is_some()),
     );
     let sides = [(true, left), (false, right)].map(|(is_left, tuple)| {
-        let given = outputs.iter().filter(|output| output.is_left == is_left).map(|output| output.definition);
+        // Like a node that is given out, one that the condition reads has to be chosen.
+        let given = outputs.iter().chain(&read).filter(|node| node.is_left == is_left).map(|node| node.definition);
         side(tuple, &compared(is_left), &given.collect::<Vec<_>>(), parts)
     });
     let repeats = [(true, left), (false, right)]
@@ -235,8 +308,37 @@ pub(super) fn pair(
         right: right.source,
         outputs,
         bounds,
+        condition,
+        total: None,
     };
-    Compiled { key, left: left_side, right: right_side, repeats, held, wanted }
+    let compared = operator.equalities.iter().filter(|_| key.needs_time()).map(|equality| equality.left.at);
+    let compared = distinct(compared).iter().map(output).collect();
+    Compiled { key, left: left_side, right: right_side, compared, repeats, held, wanted }
+}
+
+/// A total, which reads its block as [`total_readings`] says and gives these nodes out.
+pub(super) fn total(
+    total: &ast::Total,
+    readings: &[(NodeAt, Reading)],
+    tuple: &Tuple,
+    given: &[NodeAt],
+    parts: &mut Parts,
+    mut held: Held,
+) -> Compiled {
+    let operands: Vec<OperandId> =
+        readings.iter().map(|(at, reading)| parts.operand(tuple.known[at], *reading)).collect();
+    held.operands.extend(&operands);
+    let (keys, value) = operands.split_at(total.keys.len());
+    let mut compiled = single(tuple, given, parts, held);
+    compiled.key.window = total.window_us.unwrap_or(i64::MAX);
+    compiled.key.total = Some(Arc::new(Total {
+        keys: keys.into(),
+        aggregate: total.aggregate,
+        value: value.first().copied(),
+        is_strict: total.is_strict,
+        threshold: total.threshold.clone(),
+    }));
+    compiled
 }
 
 /// A query of one block.
@@ -258,8 +360,10 @@ pub(super) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
         right: tuple.source,
         outputs,
         bounds,
+        condition: None,
+        total: None,
     };
-    Compiled { key, left: Side::default(), right, repeats, held, wanted }
+    Compiled { key, left: Side::default(), right, compared: [].into(), repeats, held, wanted }
 }
 
 /// The nodes that a query needs of a source.

@@ -8,6 +8,7 @@
 use super::bounds::Measures;
 use super::budget::{Budget, Payer};
 use super::compile::NO_PATH;
+use super::conditions::Pair;
 use super::frequent::Lists;
 use super::node_choice::{Given, NodeChoice};
 use super::parts::{EdgeId, QueryId, SourceId};
@@ -170,6 +171,9 @@ impl State {
             if decided.has_bounds() {
                 self.bounded_pairs(run, decided, tuple, other, is_left);
             }
+            if decided.has_conditions() {
+                self.conditioned_pairs(run, decided, tuple, other, is_left);
+            }
             let (followed, joined) = decided.within(later(tuple.time, is_left, head.time));
             if followed + joined == 0 {
                 continue;
@@ -213,6 +217,29 @@ impl State {
             for candidate in found.iter().filter(|candidate| candidate.since <= version) {
                 self.pair(run, candidate, tuple, other, is_left);
             }
+        }
+    }
+
+    /// The queries with conditions on a pair of tuples that have all their edges.
+    fn conditioned_pairs(
+        &mut self,
+        run: &mut Joining<'_>,
+        decided: &Decided,
+        tuple: &Tuple,
+        other: TupleId,
+        is_left: bool,
+    ) {
+        let kept = &self.tuples[other];
+        let (left, right) = if is_left { (tuple, kept) } else { (kept, tuple) };
+        let (after, version) = (right.time.saturating_sub(left.time), kept.version.min(tuple.version));
+        let (pair, purse) = (Pair { left, right, values: &self.values }, &mut run.budget.cost);
+        let ([followed, joined], mut found) = (&decided.conditioned, Vec::new());
+        joined.find(run.population, pair, after.saturating_abs(), purse, &mut found);
+        if after > 0 {
+            followed.find(run.population, pair, after, purse, &mut found);
+        }
+        for (candidate, is_certain) in found.into_iter().filter(|(candidate, _)| candidate.since <= version) {
+            self.pair(run, &PossibleQuery { needs_nodes: !is_certain, ..candidate }, tuple, other, is_left);
         }
     }
 

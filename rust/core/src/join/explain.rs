@@ -128,11 +128,7 @@ impl Work<'_, '_> {
     fn time(&self, place: usize) -> Line {
         let key = &self.population.queries()[self.subscription.steps[place]].key;
         let window = if key.window == i64::MAX { "INF".to_owned() } else { duration(key.window) };
-        let name = match key.kind {
-            OperatorKind::Join => "JOIN",
-            OperatorKind::FollowedBy => "FOLLOWED BY",
-        };
-        let text = format!("{name} within {window}");
+        let text = format!("{} within {window}", key.kind.name());
         if self.documents.is_empty() {
             return Line { depth: 0, text, held: None, reason: String::new() };
         }
@@ -140,7 +136,7 @@ impl Work<'_, '_> {
         let apart = self.documents[place + 1].time.saturating_sub(before);
         let (held, wanted) = match key.kind {
             OperatorKind::Join => (apart.saturating_abs() <= key.window, "|t1 - t2| <= T"),
-            OperatorKind::FollowedBy => (apart > 0 && apart <= key.window, "0 < t2 - t1 <= T"),
+            _ => (apart > 0 && apart <= key.window, "0 < t2 - t1 <= T"),
         };
         Line { depth: 0, text, held: Some(held), reason: format!("{wanted}; t2 - t1 = {}", duration(apart)) }
     }
@@ -176,7 +172,7 @@ impl Work<'_, '_> {
         let (block, definition) = self.population.origin(place, is_left, parts.operands[operand].definition);
         let path = parts.definitions[definition].from_root.map_or("?", |path| &self.population.paths().get(path).text);
         let text = match reading {
-            Reading::Text(Normal::Exact) | Reading::Measure(_) => path.to_owned(),
+            Reading::Text(Normal::Exact) | Reading::Measure(_) | Reading::Whole(_) => path.to_owned(),
             Reading::Text(Normal::Spaces) => format!("normalize-space({path})"),
             Reading::Text(Normal::Lower) => format!("lower-case({path})"),
             Reading::Text(Normal::SpacesLower) => format!("lower-case(normalize-space({path}))"),

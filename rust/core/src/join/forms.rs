@@ -1,6 +1,6 @@
-//! Joins whose blocks cost a document one search each, although they differ only in constants.
+//! Joins that cost a document one search each, or a pair one evaluation each, although they differ only in constants.
 
-use super::parts::{Definition, DefinitionId, SourceKind};
+use super::parts::{Definition, DefinitionId, Reading, SourceKind};
 use super::paths::CompiledPath;
 use super::population::Population;
 use super::query::Subscription;
@@ -34,6 +34,19 @@ impl Population {
             is_linear = true;
             stream.hash(&mut crowd);
             id.hash(&mut variant);
+        }
+        for query in subscription.steps.iter().map(|step| &self.queries()[*step]) {
+            let Some(form) = query.key.condition.as_ref().map(|condition| &condition.form) else { continue };
+            let read = form.inputs.iter().filter_map(|input| match self.parts().operands[input.operand].reading {
+                Reading::Whole(expression) => Some(self.paths().get(expression)),
+                _ => None,
+            });
+            if form.has_own_constants() || read.clone().any(CompiledPath::has_own_constants) {
+                is_linear = true;
+                (&query.key.edges, form.signature()).hash(&mut crowd);
+                read.for_each(|expression| expression.parts().0.hash(&mut crowd));
+                query.form.hash(&mut variant);
+            }
         }
         is_linear.then(|| (crowd.finish(), variant.finish()))
     }

@@ -4,8 +4,10 @@
 //! included. See `docs/decisions/0050-stored-formats.md`.
 
 use super::compile::NO_PATH;
+use super::conditions::{Condition, Searched};
 use super::parts::{DefinitionId, EdgeId, OperandId, QueryId, Reading, SourceId, SourceKind};
 use super::population::Population;
+use super::query::Total;
 use blake2::{Blake2b, Digest, digest::consts::U32};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -85,6 +87,7 @@ impl<'p> Names<'p> {
         let reading = match operand.reading {
             Reading::Text(normal) => format!("{normal:?}"),
             Reading::Measure(number) => format!("measure {number}"),
+            Reading::Whole(expression) => format!("whole {}", self.population.paths().full_text(expression)),
         };
         digest([&definition[..], reading.as_bytes()])
     }
@@ -96,7 +99,26 @@ impl<'p> Names<'p> {
         digest([&left[..], &right])
     }
 
-    fn query(&mut self, id: QueryId) -> Name {
+    /// The name of what a total adds up, whatever its window and threshold are.
+    pub fn series(&mut self, total: &Total) -> Name {
+        let operands: Vec<Name> = total.keys.iter().chain(&total.value).map(|id| self.operand(*id)).collect();
+        digest([format!("{:?}", total.aggregate).as_bytes(), &operands.concat()])
+    }
+
+    fn condition(&mut self, condition: &Condition) -> Name {
+        let inputs = condition.form.inputs.iter();
+        let inputs = inputs.map(|input| digest([&[u8::from(input.is_left)][..], &self.operand(input.operand)]));
+        let inputs: Vec<Name> = inputs.collect();
+        let searched = condition.searched.iter().map(|constant| match constant {
+            Searched::Number(bits) => digest([&bits.to_le_bytes()[..]]),
+            Searched::String(text) => digest([text.as_bytes()]),
+        });
+        let searched: Vec<Name> = searched.collect();
+        digest([b"where".as_slice(), condition.form.text.as_bytes(), &inputs.concat(), &searched.concat()])
+    }
+
+    /// The name of a query.
+    pub fn query(&mut self, id: QueryId) -> Name {
         let key = &self.population.queries()[id].key;
         let mut edges: Vec<Name> = key.edges.iter().map(|edge| self.edge(*edge)).collect();
         edges.sort_unstable();
@@ -118,7 +140,13 @@ impl<'p> Names<'p> {
             })
             .collect();
         bounds.sort_unstable();
+        let condition = key.condition.as_ref().map(|condition| self.condition(condition));
+        let total = key
+            .total
+            .as_ref()
+            .map(|total| digest([&self.series(total)[..], &[u8::from(total.is_strict)], total.threshold.as_bytes()]));
         let (edges, outputs) = (edges.concat(), outputs.concat());
-        digest([form.as_bytes(), &edges, &outputs].into_iter().chain(bounds.iter().map(|name| &name[..])))
+        let optional = bounds.iter().chain(&condition).chain(&total);
+        digest([form.as_bytes(), &edges, &outputs].into_iter().chain(optional.map(|name| &name[..])))
     }
 }

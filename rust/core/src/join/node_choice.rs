@@ -1,10 +1,11 @@
 //! Which nodes of two tuples satisfy a query: needed where edges alone do not decide, since a value joins only if the
-//! nodes that hold it hang together as the patterns say.
+//! nodes that hold it hang together as the patterns say, and satisfy the condition together.
 
 use super::bounds::measure_of;
 use super::budget::{Payer, Purse};
+use super::conditions::Condition;
 use super::parts::{DefinitionId, OperandId, Parts};
-use super::query::{Query, Side};
+use super::query::{Output, Query, Side};
 use super::tuple::Tuple;
 use super::values::{ValueId, Values};
 use crate::document::NodeId;
@@ -20,6 +21,30 @@ pub type Given = SmallVec<[NodeId; 2]>;
 /// What a proof costs at least, and what one choice of nodes costs that it keeps.
 const NODE_CHOICE: u64 = 20;
 const CHOICE: u64 = 10;
+
+/// What a choice of nodes has to satisfy. The thresholds of roots are never checked here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checks {
+    /// The thresholds of the blocks, the equalities and the condition.
+    All,
+    /// The thresholds of the blocks and the equalities.
+    Blocks,
+    /// The equalities.
+    Equalities,
+    /// The thresholds of the left side; the right tuple is not looked at.
+    Left,
+}
+
+/// Which choices of a query's nodes are asked for.
+#[derive(Clone, Copy)]
+pub struct Question<'q> {
+    /// The query.
+    pub query: &'q Query,
+    /// The nodes to be given out, each once.
+    pub outputs: &'q [Output],
+    /// What they have to satisfy.
+    pub checks: Checks,
+}
 
 /// A pattern node that has to be given a node.
 struct Variable {
@@ -59,6 +84,10 @@ pub struct NodeChoice<'u> {
     missing: u64,
     variables: Vec<Variable>,
     columns: Vec<Column>,
+    values: &'u Values,
+    condition: Option<&'u Condition>,
+    /// For each input of the condition its variable (None: a root) and its column.
+    inputs: Vec<(Option<usize>, usize)>,
     chosen: Vec<u32>,
     /// The place of each variable in the order in which they are chosen.
     ranks: Vec<usize>,
@@ -68,9 +97,23 @@ impl<'u> NodeChoice<'u> {
     /// The different choices of nodes that satisfy a query, as it gives them out, in order; None if finding them costs
     /// more than `payer` has left for it.
     pub fn run(
-        query: &Query,
+        query: &'u Query,
         parts: &Parts,
-        values: &Values,
+        values: &'u Values,
+        left: Option<&'u Tuple>,
+        right: &'u Tuple,
+        purse: &mut Purse,
+        payer: Payer,
+    ) -> Option<Vec<Given>> {
+        let question = Question { query, outputs: &query.key.outputs, checks: Checks::All };
+        NodeChoice::ask(question, parts, values, left, right, purse, payer)
+    }
+
+    /// The same for other nodes than the query gives out, or for a part of what it asks.
+    pub fn ask(
+        question: Question<'u>,
+        parts: &Parts,
+        values: &'u Values,
         left: Option<&'u Tuple>,
         right: &'u Tuple,
         purse: &mut Purse,
@@ -84,10 +127,13 @@ impl<'u> NodeChoice<'u> {
             missing: 0,
             variables: Vec::new(),
             columns: Vec::new(),
+            values,
+            condition: question.query.key.condition.as_ref().filter(|_| question.checks == Checks::All),
+            inputs: Vec::new(),
             chosen: Vec::new(),
             ranks: Vec::new(),
         };
-        let results = node_choice.results(query, parts, values);
+        let results = node_choice.results(question, parts);
         let is_paid = purse.charge(payer.clone(), node_choice.cost);
         if results.is_none() {
             purse.charge(payer, node_choice.missing);
@@ -95,19 +141,25 @@ impl<'u> NodeChoice<'u> {
         results.filter(|_| is_paid)
     }
 
-    fn results(&mut self, query: &Query, parts: &Parts, values: &Values) -> Option<Vec<Given>> {
+    fn results(&mut self, question: Question<'_>, parts: &Parts) -> Option<Vec<Given>> {
         self.charge(NODE_CHOICE)?;
-        if !self.prepare(query, parts, values)? {
+        if !self.prepare(question, parts)? {
+            return Some(Vec::new());
+        }
+        // The condition is checked with the group of the variables that it reads, or at once if it reads roots alone.
+        let read = self.inputs.iter().find_map(|(variable, _)| *variable);
+        if read.is_none() && !self.holds()? {
             return Some(Vec::new());
         }
         self.chosen = vec![0; self.variables.len()];
         self.ranks = vec![0; self.variables.len()];
         // Variables that neither hang together nor are compared are chosen on their own.
-        let mut results: Vec<Given> = vec![self.roots(query, parts)];
+        let mut results: Vec<Given> = vec![self.roots(question.outputs, parts)];
         for component in self.components() {
             let outputs: Vec<usize> = component.iter().filter_map(|at| self.variables[*at].output).collect();
             let order = self.order(&component)?;
-            let found = self.choose(&order, &component, outputs.is_empty())?;
+            let has_condition = read.is_some_and(|read| component.contains(&read));
+            let found = self.choose(&order, &component, outputs.is_empty(), has_condition)?;
             if found.is_empty() {
                 return Some(Vec::new());
             }
@@ -145,10 +197,10 @@ impl<'u> NodeChoice<'u> {
     }
 
     /// The nodes given out, roots filled in.
-    fn roots(&self, query: &Query, parts: &Parts) -> Given {
+    fn roots(&self, outputs: &[Output], parts: &Parts) -> Given {
         let root = |is_left: bool| self.tuple(is_left).bindings[0].node;
-        let given = query.key.outputs.iter();
-        given
+        outputs
+            .iter()
             .map(|output| match parts.definitions[output.definition].key.parent {
                 None => root(output.is_left),
                 Some(_) => 0,
@@ -157,14 +209,15 @@ impl<'u> NodeChoice<'u> {
     }
 
     /// Makes the variables; false if one has no node at all.
-    fn prepare(&mut self, query: &Query, parts: &Parts, values: &Values) -> Option<bool> {
+    fn prepare(&mut self, question: Question<'_>, parts: &Parts) -> Option<bool> {
+        let (Question { query, checks, .. }, values) = (question, self.values);
         let mut numbers: HashMap<(bool, DefinitionId), usize, FixedState> = HashMap::default();
         let mut outputs: HashMap<(bool, DefinitionId), usize, FixedState> = HashMap::default();
-        for (at, output) in query.key.outputs.iter().enumerate() {
+        for (at, output) in question.outputs.iter().enumerate() {
             outputs.entry((output.is_left, output.definition)).or_insert(at);
         }
         let sides: [(bool, &Side); 2] = [(true, &query.left), (false, &query.right)];
-        for (is_left, side) in sides {
+        for (is_left, side) in sides.into_iter().filter(|(is_left, _)| *is_left || checks != Checks::Left) {
             for definition in side.nodes.iter().skip(1) {
                 let parent = parts.definitions[*definition].key.parent;
                 let parent = parent.and_then(|parent| numbers.get(&(is_left, parent)).copied());
@@ -186,7 +239,7 @@ impl<'u> NodeChoice<'u> {
                 });
             }
         }
-        for bound in &query.key.bounds {
+        for bound in query.key.bounds.iter().filter(|_| checks != Checks::Equalities) {
             let (is_left, operand) = (bound.dimension.is_left, bound.dimension.operand);
             // The bounds of roots have been checked when the query was found.
             let Some(at) = numbers.get(&(is_left, parts.operands[operand].definition)) else { continue };
@@ -200,7 +253,12 @@ impl<'u> NodeChoice<'u> {
             }
             self.variables[*at].passes = passes;
         }
-        for edge in &query.key.edges {
+        for input in self.condition.into_iter().flat_map(|condition| &condition.form.inputs) {
+            let variable = numbers.get(&(input.is_left, parts.operands[input.operand].definition)).copied();
+            let column = self.column(input.is_left, variable, input.operand)?;
+            self.inputs.push((variable, column));
+        }
+        for edge in query.key.edges.iter().filter(|_| checks != Checks::Left) {
             let edge = &parts.edges[*edge];
             let place =
                 |is_left: bool, operand: u32| numbers.get(&(is_left, parts.operands[operand].definition)).copied();
@@ -258,6 +316,11 @@ impl<'u> NodeChoice<'u> {
                 group[a.max(b)] = a.min(b);
             }
         }
+        let read: Vec<usize> = self.inputs.iter().filter_map(|(variable, _)| *variable).collect();
+        for pair in read.windows(2) {
+            let (a, b) = (top(&mut group, pair[0]), top(&mut group, pair[1]));
+            group[a.max(b)] = a.min(b);
+        }
         let mut components: Vec<Vec<usize>> = vec![Vec::new(); self.variables.len()];
         for number in 0..self.variables.len() {
             components[top(&mut group, number)].push(number);
@@ -292,7 +355,13 @@ impl<'u> NodeChoice<'u> {
     }
 
     /// The different choices for the variables of a group that are given out; the first one will do for `any`.
-    fn choose(&mut self, order: &[usize], component: &[usize], any: bool) -> Option<BTreeSet<Given>> {
+    fn choose(
+        &mut self,
+        order: &[usize],
+        component: &[usize],
+        any: bool,
+        has_condition: bool,
+    ) -> Option<BTreeSet<Given>> {
         let mut found: BTreeSet<Given> = BTreeSet::new();
         // The candidates that are left, of as many variables as have been chosen and the next.
         let mut open = vec![self.candidates(order[0])];
@@ -311,6 +380,9 @@ impl<'u> NodeChoice<'u> {
                 open.push(self.candidates(*next));
                 continue;
             }
+            if has_condition && !self.holds()? {
+                continue;
+            }
             self.charge(CHOICE)?;
             let given = component.iter().filter(|at| self.variables[**at].output.is_some());
             let node = |at: &usize| self.tuple(self.variables[*at].is_left).bindings[self.chosen[*at] as usize].node;
@@ -320,6 +392,22 @@ impl<'u> NodeChoice<'u> {
             }
         }
         Some(found)
+    }
+
+    /// Whether the chosen nodes satisfy the condition, if there is one.
+    fn holds(&mut self) -> Option<bool> {
+        let Some(condition) = self.condition else { return Some(true) };
+        let values = self.values;
+        let read = self.inputs.iter().map(|(variable, column)| {
+            self.value(*column, variable.map_or(0, |at| self.chosen[at])).map(|value| values.whole(value))
+        });
+        let Some(read) = read.collect::<Option<SmallVec<[&str; 4]>>>() else { return Some(false) };
+        let mut left = self.cost_limit - self.cost;
+        let holds = condition.holds(&read, &mut left);
+        self.cost = self.cost_limit - left;
+        // Where that was not enough, this asks for more.
+        self.charge(u64::from(holds.is_none()))?;
+        holds
     }
 
     /// The candidates that hang from what is chosen.

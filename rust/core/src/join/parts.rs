@@ -51,11 +51,13 @@ pub struct Source {
     free_slots: Vec<u32>,
     /// Queries of one block that read it, sorted.
     pub singles: Vec<QueryId>,
+    /// Totals over it, sorted.
+    pub totals: Vec<QueryId>,
     /// Windows of the queries that have it left of an operator, and how often.
     pub left: BTreeMap<i64, u32>,
     /// The same for `JOIN`s that have it right.
     pub right: BTreeMap<i64, u32>,
-    /// How many `FOLLOWED BY`s have it right.
+    /// How many other operators have it right.
     pub followers: u32,
     /// Queries that have bounds on its measures, sorted. They are in none of the fields above.
     pub bounded: Vec<QueryId>,
@@ -125,6 +127,9 @@ pub enum Reading {
     Text(Normal),
     /// Its measure for the threshold with this number in the definition's path.
     Measure(u32),
+    /// The value of an expression at it, which conditions and totals read again, so that it is never kept as a hash:
+    /// the string-value of each node, or one string or number.
+    Whole(PathId),
 }
 
 /// An operand.
@@ -187,6 +192,7 @@ impl Parts {
             slots: 0,
             free_slots: Vec::new(),
             singles: Vec::new(),
+            totals: Vec::new(),
             left: BTreeMap::new(),
             right: BTreeMap::new(),
             followers: 0,

@@ -67,8 +67,8 @@ pub struct Paths {
     symbols: SharedSymbols,
     compiled: SharedSlab<CompiledPath>,
     by_text: SharedMap<Arc<str>, PathId>,
-    /// As written, together with the namespaces it was written with: most are met many times.
-    as_written: SharedMap<(u32, Box<str>), (PathId, Bounds)>,
+    /// As written, together with its namespaces and whether it has parameters: most are met many times.
+    as_written: SharedMap<(u32, bool, Box<str>), (PathId, Bounds)>,
     contexts: SharedMap<Bindings, u32>,
     /// A prefix for each namespace that subscriptions have named.
     prefixes: Vec<(String, String)>,
@@ -100,6 +100,20 @@ impl Paths {
     /// # Errors
     /// If it is no XPath 1.0 expression that the context admits.
     pub fn intern(&mut self, text: &str, context: &StaticContext<'_>) -> Result<(PathId, Bounds), XPathError> {
+        self.intern_with(text, context, !self.is_as_written)
+    }
+
+    /// The number of a path or of another expression, whose thresholds stay in it like other constants.
+    pub(super) fn intern_as_written(&mut self, text: &str, context: &StaticContext<'_>) -> Result<PathId, XPathError> {
+        Ok(self.intern_with(text, context, false)?.0)
+    }
+
+    fn intern_with(
+        &mut self,
+        text: &str,
+        context: &StaticContext<'_>,
+        has_parameters: bool,
+    ) -> Result<(PathId, Bounds), XPathError> {
         let namespaces: Bindings =
             context.namespaces.iter().map(|(prefix, uri)| ((*prefix).into(), (*uri).into())).collect();
         let known = self.contexts.get(&namespaces).copied();
@@ -112,18 +126,15 @@ impl Paths {
                 }
             }
         }
-        let key = (context_number, Box::from(text));
+        let key = (context_number, has_parameters, Box::from(text));
         if let Some(known) = self.as_written.get(&key) {
             return Ok(known.clone());
         }
         self.idle = IdleScratch::default();
         let mut parser = Parser::default();
         let parsed = parser.parse(text, context, &mut self.symbols)?;
-        let thresholds = if self.is_as_written {
-            Vec::new()
-        } else {
-            thresholds_of(parsed.query(), parsed.root, parsed.constants())
-        };
+        let thresholds =
+            if has_parameters { thresholds_of(parsed.query(), parsed.root, parsed.constants()) } else { Vec::new() };
         let bounds: Bounds = thresholds.iter().map(|threshold| threshold.bound(parsed.constants())).collect();
         let mut constants = parsed.constants().to_vec();
         thresholds.iter().for_each(|threshold| constants[threshold.slot as usize] = Constant::Number(0.0));

@@ -4,13 +4,14 @@
 //! the population that they began with.
 
 use super::bounds::{Bound, BoundIndex, Dimension, Measures};
-use super::compile::{Blocks, Compiled, NO_PATH, found, pair, single};
+use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, total, total_readings};
+use super::conditions::Forms;
 use super::crowds::Crowds;
 use super::parts::{
     AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
 };
 use super::paths::{PathId, Paths};
-use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId};
+use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId, TotalNames};
 use super::search::Scratch;
 use super::shared::{SharedMap, SharedSlab, add_sorted, remove_sorted};
 use super::trie::SetTrie;
@@ -88,10 +89,14 @@ pub struct Population {
     queries: SharedSlab<Query>,
     query_ids: SharedMap<QueryKey, QueryId>,
     trie: SetTrie,
+    forms: Forms,
     joins: usize,
+    /// How many queries need time to pass.
+    timed: usize,
     /// How many queries have bounds.
     bounded: usize,
-    publishers: usize,
+    /// The streams that subscriptions publish, and how many of them do.
+    published: SharedMap<Arc<str>, u32>,
     subscriptions: SharedSlab<Subscription>,
     ids: SharedMap<Arc<str>, SubscriptionId>,
     /// Where what is published on a stream may lead.
@@ -146,9 +151,11 @@ impl Population {
             queries: SharedSlab::default(),
             query_ids: SharedMap::default(),
             trie: SetTrie::default(),
+            forms: Forms::default(),
             joins: 0,
+            timed: 0,
             bounded: 0,
-            publishers: 0,
+            published: SharedMap::default(),
             subscriptions: SharedSlab::default(),
             ids: SharedMap::default(),
             targets: SharedMap::default(),
@@ -208,6 +215,11 @@ impl Population {
     /// Whether any query has the operator `JOIN`.
     pub fn has_joins(&self) -> bool {
         self.joins > 0
+    }
+
+    /// Whether any query has answers that are known only once time has passed.
+    pub fn has_deadlines(&self) -> bool {
+        self.timed > 0
     }
 
     /// Whether any block has a threshold.
@@ -289,17 +301,26 @@ impl Population {
         }
     }
 
-    /// The stream that the last block of a subscription reads; None if it reads every one.
+    /// The stream of the last block of which a subscription's notifications have a document; None if it reads every one.
     pub fn last_block_stream(&self, subscription: &Subscription) -> Option<&str> {
-        match &self.parts.sources[self.queries[subscription.last_step()].key.right].kind {
-            SourceKind::Pattern { stream, .. } => stream.as_deref(),
-            SourceKind::Found(_) => None,
+        let last = &self.queries[subscription.last_step()].key;
+        let mut source = last.left.filter(|_| last.kind == OperatorKind::Absence).unwrap_or(last.right);
+        loop {
+            match &self.parts.sources[source].kind {
+                SourceKind::Pattern { stream, .. } => return stream.as_deref(),
+                SourceKind::Found(before) => source = self.queries[*before].key.right,
+            }
         }
     }
 
     /// Whether any subscription publishes its results.
     pub fn publishes(&self) -> bool {
-        self.publishers > 0
+        !self.published.is_empty()
+    }
+
+    /// Whether any subscription publishes its results on a stream.
+    pub fn is_published(&self, stream: &str) -> bool {
+        self.published.contains_key(stream)
     }
 
     /// Number of the state of the population: each change makes a new one.
@@ -419,8 +440,12 @@ impl Population {
                 blocks: variables.iter().map(|at| at.block).collect(),
             },
         };
+        let total = parsed.total.map(|total| TotalNames {
+            keys: total.keys.into_iter().map(|key| key.name).collect(),
+            selected: total.selected.into(),
+        });
+        let has_condition = parsed.operators.iter().any(|operator| operator.condition.is_some());
         let last = steps[steps.len() - 1];
-        self.publishers += usize::from(publish.is_some());
         if let Some(publish) = &publish {
             self.count_target(&reads, publish, 1);
         }
@@ -431,13 +456,14 @@ impl Population {
             stream,
             steps: steps.into(),
             shape,
+            total,
             publish,
             since: self.version,
             reads: reads.into(),
         };
         let number = self.subscriptions.insert(subscription);
         add_sorted(&mut self.queries[last].subscriptions, number);
-        if self.paths.has_own_constants() {
+        if has_condition || self.paths.has_own_constants() {
             self.added.push(number);
         }
         self.ids.insert_mut(id, number);
@@ -469,6 +495,10 @@ impl Population {
 
     /// Counts a subscription that publishes what comes of these streams, or one less.
     fn count_target(&mut self, reads: &[Arc<str>], publish: &Arc<str>, change: i32) {
+        match self.published.get(publish).map_or(0, |count| *count).wrapping_add_signed(change) {
+            0 => _ = self.published.remove_mut(publish),
+            count => self.published.insert_mut(publish.clone(), count),
+        }
         for stream in reads {
             let mut targets = self.targets.get(stream).cloned().unwrap_or_default();
             let count = targets.entry(publish.clone()).or_default();
@@ -506,6 +536,9 @@ impl Population {
         let limits = QueryLimits { length_bytes: usize::MAX, cells: usize::MAX, ..self.limits };
         let context = StaticContext { namespaces: &borrowed, ignore_namespaces: false, limits };
         let blocks = Blocks::new(parsed, stream);
+        let operators = parsed.operators.iter().map(|operator| Prepared::new(operator, &mut self.paths, &context));
+        let operators = operators.collect::<Result<Vec<_>, _>>()?;
+        let readings = parsed.total.as_ref().map(|own| total_readings(own, &mut self.paths, &context)).transpose()?;
         let mut held: Vec<Held> = Vec::new();
         let mut tuples = Vec::new();
         for number in 0..parsed.blocks.len() {
@@ -524,12 +557,15 @@ impl Population {
         let (Some(mut left), Some(mut own)) = (tuples.next(), held.next()) else { return Ok(Vec::new()) };
         let mut steps = Vec::new();
         if parsed.operators.is_empty() {
-            let compiled = single(&left, &blocks.outputs(), &self.parts, own);
+            let compiled = match parsed.total.as_ref().zip(readings) {
+                Some((asked, readings)) => total(asked, &readings, &left, &blocks.outputs(), &mut self.parts, own),
+                None => single(&left, &blocks.outputs(), &self.parts, own),
+            };
             each(&compiled.held);
             steps.push(self.step(compiled));
             return Ok(steps);
         }
-        for (number, (operator, (right, more))) in parsed.operators.iter().zip(tuples.zip(held)).enumerate() {
+        for (number, (operator, (right, more))) in operators.into_iter().zip(tuples.zip(held)).enumerate() {
             let is_last = number + 1 == parsed.operators.len();
             let given: Vec<NodeAt> = if is_last { blocks.outputs() } else { blocks.needed_after(number) };
             own.sources.extend(more.sources);
@@ -558,11 +594,14 @@ impl Population {
             self.queries[known].users += 1;
             return known;
         }
-        let key = step.key;
+        let mut key = step.key;
+        let form = key.condition.as_mut().map(|condition| self.forms.acquire(condition));
         let query = Query {
             key: key.clone(),
             left: step.left,
             right: step.right,
+            compared: step.compared,
+            form,
             repeats: step.repeats,
             gives_roots: key
                 .outputs
@@ -604,12 +643,15 @@ impl Population {
         };
         let is_join = key.left.is_some() && key.kind == OperatorKind::Join;
         self.joins = self.joins.wrapping_add_signed(isize::from(is_join) * change as isize);
+        self.timed = self.timed.wrapping_add_signed(isize::from(key.needs_time()) * change as isize);
         self.bounded = self.bounded.wrapping_add_signed(isize::from(!key.bounds.is_empty()) * change as isize);
         for (is_left, source) in key.left.map(|left| (true, left)).into_iter().chain([(false, key.right)]) {
             let source: &mut Source = &mut self.parts.sources[source];
             if !key.bounds_of(is_left).is_empty() {
                 list(&mut source.bounded, id);
                 source.by_bounds.take();
+            } else if key.total.is_some() {
+                list(&mut source.totals, id);
             } else if key.left.is_none() {
                 list(&mut source.singles, id);
             } else if is_left {
@@ -683,7 +725,6 @@ impl Population {
         self.crowds.remove(number);
         let Some(subscription) = self.subscriptions.remove(number) else { return false };
         if let Some(publish) = &subscription.publish {
-            self.publishers -= 1;
             self.count_target(&subscription.reads, publish, -1);
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
@@ -712,6 +753,7 @@ impl Population {
                 self.queries[before].found = None;
             }
         }
+        key.condition.iter().for_each(|condition| self.forms.release(condition));
         self.query_ids.remove_mut(key);
         self.drop_parts(&query.held);
     }

@@ -1,12 +1,13 @@
 //! Queries: what subscriptions ask of pairs of tuples, equal ones once.
 
 use super::bounds::Bound;
+use super::conditions::{Condition, FormId};
 use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
 use super::population::Registration;
 use crate::transform::program::Standalone;
 use crate::xpath::parser::QueryLimits;
 use crate::xquery::parser::StaticContext;
-use crate::xscl::ast::OperatorKind;
+use crate::xscl::ast::{Aggregate, OperatorKind, Selected};
 use crate::xscl::parser::parse;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -31,9 +32,42 @@ pub struct QueryKey {
     pub outputs: Box<[Output]>,
     /// What the thresholds in its blocks ask, sorted.
     pub bounds: Box<[Bound]>,
+    /// The `WHERE` of its operator.
+    pub condition: Option<Condition>,
+    /// What it adds up over its window, if it is a total. A total has one block, and no bounds.
+    pub total: Option<Arc<Total>>,
+}
+
+/// The keys, aggregate and threshold of a total.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub struct Total {
+    /// The keys, in the order of the text. They read whole values.
+    pub keys: Box<[OperandId]>,
+    /// What is computed.
+    pub aggregate: Aggregate,
+    /// Of what; None for [`Aggregate::Count`]. That of a sum reads a whole value.
+    pub value: Option<OperandId>,
+    /// Whether the comparison is `>` rather than `>=`.
+    pub is_strict: bool,
+    /// The constant, as the shortest decimal of its value.
+    pub threshold: Box<str>,
+}
+
+/// What the result of a total calls its parts.
+#[derive(Clone, Debug)]
+pub struct TotalNames {
+    /// The names of the keys.
+    pub keys: Box<[Box<str>]>,
+    /// What the variables of the constructor stand for, by slot.
+    pub selected: Box<[Selected]>,
 }
 
 impl QueryKey {
+    /// Whether its answers are known only once time has passed.
+    pub fn needs_time(&self) -> bool {
+        self.total.is_some() || matches!(self.kind, OperatorKind::Next | OperatorKind::Absence)
+    }
+
     /// The bounds on the tuple left of the operator, or on the other.
     pub fn bounds_of(&self, is_left: bool) -> &[Bound] {
         let (right, left) = self.bounds.split_at(self.bounds.partition_point(|bound| !bound.dimension.is_left));
@@ -68,6 +102,11 @@ pub struct Query {
     pub left: Side,
     /// What it needs right of it.
     pub right: Side,
+    /// Of `NEXT` and `NOT FOLLOWED BY`, the left nodes that the equalities compare: each choice of them has its own
+    /// partners.
+    pub compared: Box<[Output]>,
+    /// The form of its condition.
+    pub form: Option<FormId>,
     /// Whether several pairs of tuples may give the same nodes out.
     pub repeats: bool,
     /// Whether all nodes given out are roots, of which a tuple has exactly one.
@@ -149,6 +188,8 @@ pub struct Subscription {
     pub steps: Box<[u32]>,
     /// What its notifications hold.
     pub shape: Shape,
+    /// The names in the result of a total.
+    pub total: Option<TotalNames>,
     /// The stream on which its results are published.
     pub publish: Option<Arc<str>>,
     /// The version since which it is there.

@@ -4,6 +4,7 @@ use super::bounds::measure_text;
 use super::parts::{Definition, DefinitionId, Reading, SourceId, SourceKind};
 use super::paths::{CompiledPath, PathId};
 use super::population::{Population, Worker};
+use super::values::whole_value;
 use super::walks::Walk;
 use super::witnesses::{Binding, Published, RootText, RootTexts, UnitWitness, Witness, Witnesses, normalized};
 use crate::document::{Document, NodeId};
@@ -13,6 +14,7 @@ use crate::xpath::symbols::{DocumentSymbols, SymbolCache};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::ops::Range;
 
 /// What a root costs, any node, and a value of it.
@@ -47,6 +49,8 @@ struct Lists {
     texts: Vec<RootText>,
     /// For each node one measure for each threshold of its path.
     measures: Vec<i64>,
+    /// For each node one value for each operand that reads a whole one.
+    wholes: Vec<String>,
     /// The nodes that the last path selected.
     selected: Vec<NodeId>,
     /// The last text of a root.
@@ -63,6 +67,7 @@ impl Lists {
         self.nodes.clear();
         self.texts.clear();
         self.measures.clear();
+        self.wholes.clear();
     }
 }
 
@@ -86,6 +91,7 @@ struct Found {
     nodes: Range<usize>,
     first_text: usize,
     measures: Range<usize>,
+    wholes: Range<usize>,
 }
 
 /// Looks for the definitions that a document may have nodes for; `look` says in which order, and what that may cost, and
@@ -187,15 +193,18 @@ impl<'s> Search<'s> {
     pub(super) fn look(&mut self, at: usize, allowance: u64) -> u64 {
         self.left = allowance;
         let (nodes, texts, measures) = (self.lists.nodes.len(), self.lists.texts.len(), self.lists.measures.len());
+        let wholes = self.lists.wholes.len();
         let is_found = self.find(at).is_some();
         let lists = &mut *self.lists;
         if is_found {
             let (nodes, measures) = (nodes..lists.nodes.len(), measures..lists.measures.len());
-            lists.wanted[at].found = Some(Found { nodes, first_text: texts, measures });
+            lists.wanted[at].found =
+                Some(Found { nodes, first_text: texts, measures, wholes: wholes..lists.wholes.len() });
         } else {
             lists.nodes.truncate(nodes);
             lists.texts.truncate(texts);
             lists.measures.truncate(measures);
+            lists.wholes.truncate(wholes);
         }
         allowance - self.left
     }
@@ -239,6 +248,12 @@ impl<'s> Search<'s> {
                     let measure = threshold.measure(evaluator, path.query(), &constants, node, &mut self.left);
                     self.lists.measures.push(measure?);
                 }
+                for operand in &definition.operands {
+                    if let Reading::Whole(expression) = population.parts().operands[*operand].reading {
+                        let value = self.whole(population.paths().get(expression), node)?;
+                        self.lists.wholes.push(value);
+                    }
+                }
                 if parent.is_none() {
                     self.charge(ROOT)?;
                     if let Some(known) = &mut self.texts {
@@ -250,6 +265,27 @@ impl<'s> Search<'s> {
             }
         }
         Some(())
+    }
+
+    /// The value of an expression at a node, as a whole value.
+    fn whole(&mut self, expression: &'s CompiledPath, node: NodeId) -> Option<String> {
+        let (document, symbols) = (self.document, self.symbols);
+        if &*expression.text == "." {
+            return Some(whole_value([document.string_value(node)]));
+        }
+        let evaluator = self.evaluator.get_or_insert_with(|| Evaluator::new(document, symbols, 0));
+        evaluator.allow(self.left);
+        let value = evaluator.value(expression.query(), &expression.constants(&[]), NodeRef::tree(node));
+        let cost = evaluator.cost();
+        let texts: Vec<Cow<'_, str>> = match value {
+            Ok(Value::Nodes(nodes)) => nodes.into_iter().map(|node| evaluator.string_value(node).into()).collect(),
+            // Unlike XPath's text, this one keeps infinities and the sign of zero.
+            Ok(Value::Number(number)) => vec![format!("{number:?}").into()],
+            Ok(other) => vec![other.to_text().unwrap_or_default().into()],
+            Err(_) => return self.charge(u64::MAX).and(None),
+        };
+        self.charge(cost + texts.iter().map(|text| 1 + (text.len() / COPIED_BYTES) as u64).sum::<u64>())?;
+        Some(whole_value(texts.iter().map(|text| &**text)))
     }
 
     /// Fills `selected` with the nodes that the path of a definition selects from a node.
@@ -334,16 +370,21 @@ impl<'s> Search<'s> {
                 bindings.push(Binding { definition: own.definition, parent, node: *node });
             }
             let measures = own.found.as_ref().map_or(&[][..], |found| &self.lists.measures[found.measures.clone()]);
+            let wholes = own.found.as_ref().map_or(&[][..], |found| &self.lists.wholes[found.wholes.clone()]);
+            let mut wholes_before = 0;
             for operand in &parts.definitions[own.definition].operands {
+                let reading = parts.operands[*operand].reading;
                 for (binding, at) in (start as u32..).zip(range.clone()) {
-                    let value = match parts.operands[*operand].reading {
+                    let value = match reading {
                         Reading::Text(normal) => normalized(document.string_value(nodes[at].1), normal),
                         Reading::Measure(number) => {
                             measure_text(measures[at * (measures.len() / nodes.len()) + number as usize]).into()
                         }
+                        Reading::Whole(_) => wholes[at * (wholes.len() / nodes.len()) + wholes_before].clone().into(),
                     };
                     values.push(Witness { operand: *operand, binding, value });
                 }
+                wholes_before += usize::from(matches!(reading, Reading::Whole(_)));
             }
             ranges.push((range, start));
         }

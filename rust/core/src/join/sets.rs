@@ -5,6 +5,7 @@
 //! by a look-up. (The paper evaluates a relational query for each template; this goes further, and any template will do.)
 
 use super::bounds::BoundIndex;
+use super::conditions::ConditionIndex;
 use super::parts::{EdgeId, QueryId, SourceId};
 use super::population::Population;
 use crate::xscl::ast::OperatorKind;
@@ -48,6 +49,8 @@ pub struct Decided {
     pub joined: Vec<PossibleQuery>,
     /// The same two for queries with bounds, which are in neither list.
     pub bounded: [BoundIndex<PossibleQuery>; 2],
+    /// The same two for queries with conditions, which are nowhere else.
+    pub conditioned: [ConditionIndex<PossibleQuery>; 2],
     /// The largest `since`.
     pub newest: u64,
     /// Whether each of them is satisfied by any pair within its window and tells subscriptions only, each once.
@@ -59,6 +62,12 @@ impl Decided {
     #[inline]
     pub fn has_bounds(&self) -> bool {
         self.bounded.iter().any(|index| !index.is_empty())
+    }
+
+    /// Whether any of the queries has a condition.
+    #[inline]
+    pub fn has_conditions(&self) -> bool {
+        self.conditioned.iter().any(|index| !index.is_empty())
     }
 
     /// How many queries without bounds hold where the right tuple comes so much later, from the front of either list.
@@ -267,7 +276,7 @@ impl Decisions {
         self.misses += 1;
         let (left_key, right_key) = (&classes.keys[&left], &classes.keys[&right]);
         let mut decided = Decided { is_plain: true, ..Decided::default() };
-        let mut bounded = [Vec::new(), Vec::new()];
+        let (mut bounded, mut conditioned) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         for id in self.queries(population, set) {
             let query = &population.queries()[id];
             let needs_nodes = share(&query.left.sensitive, &left_key.1) || share(&query.right.sensitive, &right_key.1);
@@ -278,6 +287,11 @@ impl Decisions {
             decided.is_plain &=
                 !needs_nodes && query.gives_roots && !query.repeats && query.found.is_none() && !publishes();
             match query.key.kind {
+                OperatorKind::Next | OperatorKind::Absence => decided.is_plain = false,
+                kind if query.key.condition.is_some() => {
+                    decided.is_plain = false;
+                    conditioned[usize::from(kind == OperatorKind::Join)].push((candidate, id));
+                }
                 kind if !query.key.bounds.is_empty() => {
                     decided.is_plain = false;
                     let entry = (candidate, query.key.window, query.key.bounds.iter().copied());
@@ -293,6 +307,8 @@ impl Decisions {
         self.bytes += (decided.followed.len() + decided.joined.len()) * size_of::<PossibleQuery>() + 160;
         decided.bounded = bounded.map(BoundIndex::new);
         self.bytes += decided.bounded.iter().map(BoundIndex::memory_bytes).sum::<usize>();
+        decided.conditioned = conditioned.map(|entries| ConditionIndex::new(entries, population));
+        self.bytes += decided.conditioned.iter().map(ConditionIndex::memory_bytes).sum::<usize>();
         let decided = Arc::new(decided);
         self.decided.insert((set, left, right), decided.clone());
         decided

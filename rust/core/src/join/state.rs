@@ -11,7 +11,7 @@ use super::sets::{Classes, Decisions};
 use super::slab::Slab;
 use super::timers::Timers;
 use super::tuple::{Cell, DocumentEntry, DocumentId, Head, NOT_POSTED, Part, Tuple};
-use super::values::{Posting, TupleId, ValueId, Values};
+use super::values::{Posting, TupleId, ValueId, Values, kept_length};
 use super::witnesses::{Binding, RootText, UnitWitness, Witness};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
@@ -605,7 +605,7 @@ impl State {
     /// What a document will take, as far as it can be known before it is looked at.
     pub(super) fn estimate(&self, arrived: &Arrived<'_>) -> usize {
         let tuple = |tuple: &UnitWitness<'_>| {
-            let values: usize = tuple.values.iter().map(|witness| witness.value.len().min(64) + VALUE_BYTES).sum();
+            let values: usize = tuple.values.iter().map(|witness| kept_length(&witness.value) + VALUE_BYTES).sum();
             let text = tuple.text.as_ref().map_or(0, |text| text.xml.len());
             size_of::<Tuple>() + size_of::<Head>() + values + text + tuple.bindings.len() * size_of::<Binding>()
         };

@@ -109,12 +109,21 @@ fn flipped(bits: i64) -> i64 {
     if bits < 0 { bits ^ i64::MAX } else { bits }
 }
 
+/// A number that is not NaN as an integer, in the same order.
+pub(super) fn rank_of_number(number: f64) -> i64 {
+    // Adding zero drops the sign of zero.
+    flipped((number + 0.0).to_bits().cast_signed())
+}
+
+/// The number that has a rank.
+pub(super) fn number_of_rank(rank: i64) -> f64 {
+    f64::from_bits(flipped(rank).cast_unsigned())
+}
+
 impl Threshold {
     /// A number that is not NaN as an integer which is larger where the comparison is more easily true.
     fn rank(&self, number: f64) -> i64 {
-        let number = if self.is_upper { -number } else { number };
-        // Adding zero drops the sign of zero.
-        flipped((number + 0.0).to_bits().cast_signed())
+        rank_of_number(if self.is_upper { -number } else { number })
     }
 
     fn number(&self, constants: &[Constant]) -> f64 {
@@ -131,7 +140,7 @@ impl Threshold {
     /// The constant that has a bound.
     pub(super) fn constant(&self, bound: i64) -> f64 {
         let bound = if self.is_denied { !(bound - 1) } else { bound };
-        let number = f64::from_bits(flipped(bound - i64::from(self.is_strict)).cast_unsigned());
+        let number = number_of_rank(bound - i64::from(self.is_strict));
         (if self.is_upper { -number } else { number }) + 0.0
     }
 

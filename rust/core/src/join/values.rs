@@ -18,6 +18,8 @@ pub type TupleId = u32;
 
 /// Longer values are kept as their hash: 256 bits of BLAKE2b, for which nobody can find two equal ones.
 const LONG: usize = 64;
+/// Stands before each text of a *whole* value, which is never hashed because it is read again. No document has it.
+const WHOLE: char = '\0';
 /// What an entry takes besides its text and its postings: itself, its place in the table, the allocations.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 16;
 
@@ -47,10 +49,31 @@ pub struct Values {
     bytes: usize,
 }
 
+/// The whole value that has these texts.
+pub(super) fn whole_value<'t>(texts: impl IntoIterator<Item = &'t str>) -> String {
+    let mut value = String::new();
+    for text in texts {
+        value.reserve(1 + text.len());
+        value.push(WHOLE);
+        value.push_str(text);
+    }
+    value
+}
+
+/// The texts of a whole value.
+pub(super) fn whole_texts(value: &str) -> impl Iterator<Item = &str> {
+    value.split(WHOLE).skip(1)
+}
+
+/// At most how many bytes of a value the state keeps.
+pub(super) fn kept_length(value: &str) -> usize {
+    if value.starts_with(WHOLE) { value.len() } else { value.len().min(LONG) }
+}
+
 /// A value's key: its text behind a zero, or its hash behind a one.
 pub(super) fn key_of(value: &str) -> SmallVec<[u8; 24]> {
     let mut key = SmallVec::new();
-    if value.len() <= LONG {
+    if kept_length(value) == value.len() {
         key.push(0);
         key.extend_from_slice(value.as_bytes());
     } else {
@@ -74,6 +97,11 @@ impl Values {
     /// The key of a value, by which another state knows it.
     pub fn key(&self, id: ValueId) -> &[u8] {
         &self.entries[id].key
+    }
+
+    /// The text of a whole value.
+    pub(super) fn whole(&self, id: ValueId) -> &str {
+        text_of(self.key(id)).unwrap_or_default()
     }
 
     /// As [`Values::acquire`], by its key.

@@ -14,20 +14,30 @@ pub struct JoinQuery {
     pub blocks: Vec<Block>,
     /// The operators between them: one less than there are blocks.
     pub operators: Vec<Operator>,
+    /// `GROUP … HAVING`; such a query has one block.
+    pub total: Option<Total>,
     /// The stream on which results are published.
     pub publish: Option<Box<str>>,
+}
+
+impl JoinQuery {
+    /// Whether its last operator is `NOT FOLLOWED BY`.
+    pub fn is_absence(&self) -> bool {
+        self.operators.last().is_some_and(|operator| operator.kind == OperatorKind::Absence)
+    }
 }
 
 /// The `SELECT` clause.
 #[derive(Debug)]
 pub enum Select {
-    /// `*`, or no clause: the roots of all blocks.
+    /// `*`, or no clause: the roots of all blocks but an absent one, or the keys and the aggregate of a total.
     Roots,
     /// An element constructor in which variables stand for nodes.
     Construct {
         /// The constructor; its variables have the slots 0, 1, ... in the order of `variables`.
         module: Box<Module>,
-        /// The pattern nodes whose variables it uses, each once, in the order of their first use.
+        /// The pattern nodes whose variables it uses, each once, in the order of their first use. A total has
+        /// none, see [`Total::selected`].
         variables: Vec<NodeAt>,
     },
 }
@@ -70,8 +80,102 @@ pub struct Operator {
     pub kind: OperatorKind,
     /// What must be equal; at least one.
     pub equalities: Vec<Equality>,
+    /// Its `WHERE`.
+    pub condition: Option<Condition>,
     /// Its window, in microseconds; None: unlimited.
     pub window_us: Option<i64>,
+}
+
+impl Operator {
+    /// The nodes that its equalities compare, then those that its condition reads, in the order of the text.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeAt> {
+        let compared = self.equalities.iter().flat_map(|equality| [equality.left.at, equality.right.at]);
+        compared.chain(self.condition.iter().flat_map(|condition| &condition.references).map(|reference| reference.at))
+    }
+}
+
+/// The `WHERE` of an operator.
+#[derive(Debug)]
+pub struct Condition {
+    /// The condition as it is written.
+    pub text: Box<str>,
+    /// The condition in XPath 1.0, with the name [`Reference::PREFIX`] and its number in place of each reference.
+    pub expression: Box<str>,
+    /// What it reads of documents, each once.
+    pub references: Vec<Reference>,
+}
+
+/// A variable in a condition, with the steps and predicates that follow it.
+#[derive(Debug)]
+pub struct Reference {
+    /// The variable's node.
+    pub at: NodeAt,
+    /// XPath 1.0 text of the nodes that are meant, relative to that node.
+    pub path: Box<str>,
+    /// The reference as it is written.
+    pub text: Box<str>,
+}
+
+impl Reference {
+    /// How the names of references begin in [`Condition::expression`].
+    pub const PREFIX: &str = "v";
+    /// What stands for the variable in [`Reference::path`].
+    pub const VARIABLE: &str = "self::node()";
+
+    /// Whether it is a variable alone, and so exactly one node.
+    pub fn is_variable(&self) -> bool {
+        &*self.path == Reference::VARIABLE
+    }
+}
+
+/// `GROUP{keys, window} HAVING aggregate > threshold`
+#[derive(Debug)]
+pub struct Total {
+    /// The keys; at least one.
+    pub keys: Vec<Key>,
+    /// The window, in microseconds; None: unlimited.
+    pub window_us: Option<i64>,
+    /// What is computed.
+    pub aggregate: Aggregate,
+    /// Of what; None for [`Aggregate::Count`].
+    pub value: Option<Operand>,
+    /// Whether the comparison is `>` rather than `>=`.
+    pub is_strict: bool,
+    /// The constant, as the shortest decimal of its value.
+    pub threshold: Box<str>,
+    /// What follows `HAVING`, as it is written.
+    pub text: Box<str>,
+    /// What the variables of the constructor stand for, by slot.
+    pub selected: Vec<Selected>,
+}
+
+/// A key of a total.
+#[derive(Debug)]
+pub struct Key {
+    /// Its value.
+    pub operand: Operand,
+    /// Its variable, with the path behind that.
+    pub name: Box<str>,
+}
+
+/// What a total computes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Aggregate {
+    /// `count()`
+    Count,
+    /// `count(distinct v)`
+    CountDistinct,
+    /// `sum(v)`
+    Sum,
+}
+
+/// What a variable in the `SELECT` of a total stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selected {
+    /// The key with this number.
+    Key(usize),
+    /// `$total`
+    Total,
 }
 
 /// Operators by what they ask of the timestamps left (t1) and right (t2), with T the window.
@@ -81,6 +185,22 @@ pub enum OperatorKind {
     Join,
     /// 0 < t2 - t1 <= T
     FollowedBy,
+    /// 0 < t2 - t1 <= T, for the smallest such t2
+    Next,
+    /// There is no t2 with 0 < t2 - t1 <= T.
+    Absence,
+}
+
+impl OperatorKind {
+    /// Its keywords.
+    pub fn name(self) -> &'static str {
+        match self {
+            OperatorKind::Join => "JOIN",
+            OperatorKind::FollowedBy => "FOLLOWED BY",
+            OperatorKind::Next => "NEXT",
+            OperatorKind::Absence => "NOT FOLLOWED BY",
+        }
+    }
 }
 
 /// Two pattern nodes whose values must be equal.

@@ -21,7 +21,7 @@ pub(super) fn in_piece(error: XPathError, text: &str, start: usize) -> XsclError
     };
     let message = match error.kind {
         XPathErrorKind::Variable => {
-            "a condition uses no variables: compare them in the equalities of an operator, {a = b, 1 h}".to_owned()
+            "a condition uses no variables: compare them in an operator, as in {a = b WHERE p < s, 1 h}".to_owned()
         }
         _ => error.message,
     };

@@ -1,8 +1,9 @@
 //! Operators: what is equal to what.
 
 use super::ast::{Equality, NodeAt, Normal, Operand, Operator, OperatorKind};
+use super::conditions::OpenCondition;
 use super::error::{Outcome, XsclErrorKind};
-use super::lexer::Kind;
+use super::lexer::{Kind, is_keyword};
 use super::parser::Parser;
 use std::collections::HashMap;
 
@@ -10,26 +11,43 @@ use std::collections::HashMap;
 pub(super) struct OpenOperator<'t> {
     kind: OperatorKind,
     equalities: Vec<(OpenOperand<'t>, OpenOperand<'t>)>,
+    condition: Option<OpenCondition<'t>>,
     window_us: Option<i64>,
 }
 
-struct OpenOperand<'t> {
+pub(super) struct OpenOperand<'t> {
     variable: &'t str,
     /// Path below the variable's node, empty for this node itself.
     path: String,
     normal: Normal,
-    offset: usize,
+    pub(super) offset: usize,
+}
+
+impl OpenOperand<'_> {
+    /// Its variable, with its path.
+    pub(super) fn name(&self) -> String {
+        [self.variable, self.path.strip_prefix('.').unwrap_or_default()].concat()
+    }
 }
 
 impl<'t> Parser<'t> {
     /// What follows the keywords of an operator.
     pub(super) fn operator(&mut self, kind: OperatorKind) -> Outcome<OpenOperator<'t>> {
         self.expect(Kind::OpenBrace, "{")?;
+        // A variable may have that name.
+        if is_keyword(self.text(), "WHERE")
+            && !matches!(self.kind_after(), Kind::Equal | Kind::Slash | Kind::SlashSlash)
+        {
+            let message = "WHERE follows at least one equality, which is the key of the join: {a = b WHERE p < s, 1 h}";
+            return Err(self.error(XsclErrorKind::Syntax, message, self.offset()));
+        }
         let mut equalities = Vec::new();
         loop {
             let first = self.operand()?;
             if self.kind() != Kind::Equal {
-                return Err(self.unexpected("= (a join compares with = alone)"));
+                return Err(self.unexpected(
+                    "= (a join compares with = alone; other comparisons follow WHERE, after an equality)",
+                ));
             }
             self.at += 1;
             equalities.push((first, self.operand()?));
@@ -37,14 +55,23 @@ impl<'t> Parser<'t> {
                 break;
             }
         }
-        self.expect(Kind::Comma, "AND, or a comma and a window,")?;
+        let condition = if self.keyword("WHERE") { Some(self.where_clause()?) } else { None };
+        let expected =
+            if condition.is_some() { "a comma and a window" } else { "WHERE, AND, or a comma and a window," };
+        self.expect(Kind::Comma, expected)?;
+        let offset = self.offset();
         let window_us = self.window()?;
+        if kind == OperatorKind::Absence && window_us.is_none() {
+            let message = "NOT FOLLOWED BY reports when its window ends, which INF never does: give a finite window \
+                           such as 2 d";
+            return Err(self.error(XsclErrorKind::Unsupported, message, offset));
+        }
         self.expect(Kind::CloseBrace, "}")?;
-        Ok(OpenOperator { kind, equalities, window_us })
+        Ok(OpenOperator { kind, equalities, condition, window_us })
     }
 
     /// A variable, perhaps with a path, in any number of functions; these are idempotent and can be exchanged.
-    fn operand(&mut self) -> Outcome<OpenOperand<'t>> {
+    pub(super) fn operand(&mut self) -> Outcome<OpenOperand<'t>> {
         let offset = self.offset();
         let (mut spaces, mut lower, mut open) = (false, false, 0);
         while self.kind() == Kind::Name && self.kind_after() == Kind::Open {
@@ -100,24 +127,31 @@ impl<'t> Parser<'t> {
                 };
                 equalities.push(Equality { left, right });
             }
-            resolved.push(Operator { kind: operator.kind, equalities, window_us: operator.window_us });
+            let condition = operator.condition.map(|open| self.resolve_condition(open, number + 1)).transpose()?;
+            resolved.push(Operator { kind: operator.kind, equalities, condition, window_us: operator.window_us });
         }
         Ok(resolved)
     }
 
+    /// The node of a variable that an operator uses; `last` is the block right of the operator.
+    pub(super) fn variable_up_to(&self, variable: &str, last: usize, offset: usize) -> Outcome<NodeAt> {
+        let at = self.variable(variable, offset)?;
+        if usize::from(at.block) > last {
+            let message = format!("the variable {variable} is bound only in a later block than this operator joins");
+            return Err(self.error(XsclErrorKind::Variable, message, offset));
+        }
+        Ok(at)
+    }
+
     /// The node of an operand; `last` is the block right of the operator.
-    fn resolve_operand(
+    pub(super) fn resolve_operand(
         &mut self,
         operand: OpenOperand<'t>,
         last: usize,
         made: &mut HashMap<(NodeAt, String), u16>,
     ) -> Outcome<Operand> {
         let OpenOperand { variable, path, normal, offset } = operand;
-        let mut at = self.variable(variable, offset)?;
-        if usize::from(at.block) > last {
-            let message = format!("the variable {variable} is bound only in a later block than this operator joins");
-            return Err(self.error(XsclErrorKind::Variable, message, offset));
-        }
+        let mut at = self.variable_up_to(variable, last, offset)?;
         if !path.is_empty() {
             // Equal paths are one node, however they are spelled.
             let key = (at, self.canonical(&path, offset)?);

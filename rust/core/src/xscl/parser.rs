@@ -67,16 +67,29 @@ pub fn parse<'t>(text: &'t str, context: &StaticContext<'t>) -> Result<JoinQuery
         variables: HashMap::new(),
     };
     let operators = parser.chain()?;
+    let total = if operators.is_empty() && parser.keyword("GROUP") {
+        Some(parser.total(constructor.as_ref().map_or(&[][..], |constructor| &constructor.variables))?)
+    } else {
+        None
+    };
+    parser.refuse_operator(total.is_some())?;
     let publish = if parser.keyword("PUBLISH") { Some(parser.stream_name()?) } else { None };
     if parser.kind() != Kind::End {
-        return Err(parser.unexpected("JOIN, FOLLOWED BY, PUBLISH or the end"));
+        return Err(parser.unexpected(match (&publish, &total) {
+            (None, None) => "JOIN, FOLLOWED BY, NEXT, NOT FOLLOWED BY, GROUP, PUBLISH or the end",
+            (None, Some(_)) => "PUBLISH or the end",
+            (Some(_), _) => "the end",
+        }));
     }
     let operators = parser.resolve(operators)?;
     let select = match constructor {
-        Some(constructor) => parser.select(constructor)?,
+        Some(constructor) if total.is_some() => {
+            Select::Construct { module: Box::new(constructor.module), variables: Vec::new() }
+        }
+        Some(constructor) => parser.select(constructor, operators.last().map(|operator| operator.kind))?,
         None => Select::Roots,
     };
-    let query = JoinQuery { select, blocks: parser.finish()?, operators, publish };
+    let query = JoinQuery { select, blocks: parser.finish()?, operators, total, publish };
     let (carried, limit) = (carried_nodes(&query), limits.length_bytes);
     if carried > limit {
         let message =
@@ -95,9 +108,11 @@ fn carried_nodes(query: &JoinQuery) -> usize {
         Select::Roots => (0..query.blocks.len()).map(|block| hops(block, last)).sum(),
         Select::Construct { variables, .. } => variables.iter().map(|at| hops(at.block.into(), last)).sum(),
     };
-    let compared = query.operators.iter().enumerate().flat_map(|(number, operator)| {
-        operator.equalities.iter().map(move |equality| hops(equality.left.at.block.into(), number))
-    });
+    let compared = query
+        .operators
+        .iter()
+        .enumerate()
+        .flat_map(|(number, operator)| operator.nodes().map(move |at| hops(at.block.into(), number)));
     selected + compared.sum::<usize>()
 }
 
@@ -213,17 +228,65 @@ impl<'t> Parser<'t> {
         let mut operators = Vec::new();
         loop {
             self.block()?;
-            let kind = if self.keyword("JOIN") {
-                OperatorKind::Join
-            } else if self.keyword("FOLLOWED") {
-                if !self.keyword("BY") {
-                    return Err(self.unexpected("BY"));
-                }
-                OperatorKind::FollowedBy
-            } else {
-                return Ok(operators);
-            };
+            let Some(kind) = self.operator_kind()? else { return Ok(operators) };
             operators.push(self.operator(kind)?);
+            if kind == OperatorKind::Absence {
+                self.block()?;
+                return Ok(operators);
+            }
+        }
+    }
+
+    /// Takes the keywords of an operator between blocks, if they come next.
+    fn operator_kind(&mut self) -> Outcome<Option<OperatorKind>> {
+        if self.keyword("JOIN") {
+            return Ok(Some(OperatorKind::Join));
+        }
+        if self.keyword("NEXT") {
+            return Ok(Some(OperatorKind::Next));
+        }
+        let is_absence = self.keyword("NOT");
+        if !self.keyword("FOLLOWED") {
+            return if is_absence { Err(self.unexpected("FOLLOWED BY")) } else { Ok(None) };
+        }
+        if !self.keyword("BY") {
+            return Err(self.unexpected("BY"));
+        }
+        Ok(Some(if is_absence { OperatorKind::Absence } else { OperatorKind::FollowedBy }))
+    }
+
+    /// Refuses an operator behind the last one that a query can have.
+    fn refuse_operator(&mut self, has_total: bool) -> Outcome<()> {
+        let offset = self.offset();
+        let is_group = self.keyword("GROUP");
+        if !is_group && self.operator_kind()?.is_none() {
+            return Ok(());
+        }
+        let rule = if is_group || has_total {
+            "GROUP is the only operator of its query"
+        } else {
+            "NOT FOLLOWED BY is the last operator of its query"
+        };
+        let message = format!("{rule}: PUBLISH the results so far to a stream, and read that in another subscription");
+        Err(self.error(XsclErrorKind::Unsupported, message, offset))
+    }
+
+    /// The comma or closing brace that ends the part of an operator which begins at a token.
+    pub(super) fn item_end(&self, mut at: usize) -> usize {
+        loop {
+            let token = self.token(at);
+            match token.kind {
+                Kind::Comma | Kind::CloseBrace | Kind::End => return at,
+                Kind::Open | Kind::OpenBracket | Kind::OpenBrace => at = token.partner + 1,
+                _ => at += 1,
+            }
+        }
+    }
+
+    /// Makes a name of the next token, which the lexer takes for an operator because it follows a keyword.
+    pub(super) fn read_word_as_name(&mut self) {
+        if matches!(self.kind(), Kind::Word | Kind::And | Kind::Or | Kind::As) {
+            self.tokens.list[self.at].kind = Kind::Name;
         }
     }
 
@@ -232,14 +295,31 @@ impl<'t> Parser<'t> {
         match self.variables.get(name) {
             Some(at) => Ok(*at),
             None => {
-                let message = format!("nothing binds the variable {name}");
+                let is_difference = name.split_once('-').is_some_and(|(first, _)| self.variables.contains_key(first));
+                let remedy = if is_difference {
+                    "; to subtract, put spaces around the -".to_owned()
+                } else {
+                    format!("; bind it in a block, as in [price->{name}]")
+                };
+                let message = format!("nothing binds the variable {name}{remedy}");
                 Err(self.error(XsclErrorKind::Variable, message, offset))
             }
         }
     }
 
-    fn select(&self, constructor: Constructor) -> Outcome<Select> {
-        let nodes = constructor.variables.iter().map(|(name, offset)| self.variable(name, *offset));
+    /// The `SELECT` of a chain that ends with the operator `last`.
+    fn select(&self, constructor: Constructor, last: Option<OperatorKind>) -> Outcome<Select> {
+        let nodes = constructor.variables.iter().map(|(name, offset)| {
+            let at = self.variable(name, *offset)?;
+            if last == Some(OperatorKind::Absence) && usize::from(at.block) + 1 == self.blocks.len() {
+                let message = format!(
+                    "${name} is bound right of NOT FOLLOWED BY, in the document that did not come: SELECT can use the \
+                     variables left of it"
+                );
+                return Err(self.error(XsclErrorKind::Variable, message, *offset));
+            }
+            Ok(at)
+        });
         let variables = nodes.collect::<Outcome<Vec<NodeAt>>>()?;
         Ok(Select::Construct { module: Box::new(constructor.module), variables })
     }
@@ -283,6 +363,17 @@ impl<'t> Parser<'t> {
             is_number: static_type(parsed.query(), parsed.root) == Type::Number,
             uses_position: uses_position(parsed.query(), parsed.root),
         })
+    }
+
+    /// The text of the tokens from `from` up to `to`, with spaces in place of comments.
+    pub(super) fn clean_text(&self, from: usize, to: usize) -> &str {
+        &self.tokens.clean[self.token(from).start..self.token(to).start]
+    }
+
+    /// Checks an XPath expression that stands for the text of the same length at byte `start` of the query.
+    pub(super) fn check_xpath(&mut self, text: &str, start: usize) -> Outcome<()> {
+        let parsed = self.xpath.parse(text, &self.context, &mut self.symbols);
+        parsed.map(|_| ()).map_err(|error| in_piece(error, self.source, start))
     }
 
     /// A fault of a path that was put together, which is at `offset`.
