@@ -14,7 +14,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, TypedDict
+from typing import Any, NamedTuple, NotRequired, TypedDict
 
 import pyarrow as pa
 
@@ -35,8 +35,10 @@ class JoinQuery(TypedDict):
     """Its number."""
     template: int
     """The template that the core has it in; the reference finds its own."""
-    operator: Literal["JOIN", "FOLLOWED BY"]
-    """Its operator."""
+    operator: str
+    """Its operator; the reference evaluates only `JOIN` and `FOLLOWED BY`."""
+    has_condition: NotRequired[bool]
+    """Whether the operator has a `WHERE`, which the reference does not evaluate."""
     window_us: int | None
     """Its window in microseconds; None: unlimited."""
     left: Sequence[tuple[int, int]]
@@ -81,7 +83,8 @@ class _Arrived(NamedTuple):
 class JoinReference:
     """The queries, and a join state that grows with every document.
 
-    `sharing` is what the queries share; see `Sharing`. `view_bytes` bounds the slices of the views.
+    `sharing` is what the queries share; see `Sharing`. `view_bytes` bounds the slices of the views. The paper has
+    no `WHERE`, `NEXT` or `NOT FOLLOWED BY`, so a query with one of them raises `ValueError`.
 
     >>> query = JoinQuery(query=7, template=0, operator="FOLLOWED BY", window_us=None, left=[(0, -1), (1, 0)],
     ...                   right=[(0, -1), (1, 0)], equalities=[(1, 5, 1, 5)])
@@ -132,6 +135,7 @@ class JoinReference:
         forms: dict[JoinGraph, Canonical] = {}
         rows: dict[JoinGraph, list[tuple[int, ...]]] = defaultdict(list)
         for query in queries:
+            _require_supported(query)
             for block in (query["left"], query["right"]):
                 for definition, parent in block:
                     above = block[parent][0] if parent >= 0 else -1
@@ -235,6 +239,16 @@ class JoinReference:
         self._run(*fixed("keep"))
         oldest, newest = self._span or (arrived.timestamp_us, arrived.timestamp_us)
         self._span = (min(oldest, arrived.timestamp_us), max(newest, arrived.timestamp_us))
+
+
+def _require_supported(query: JoinQuery) -> None:
+    """Refuse a query that SQL would answer as if it were a plain join."""
+    is_plain = query["operator"] in ("JOIN", "FOLLOWED BY")
+    if not is_plain or query.get("has_condition"):
+        raise ValueError(
+            f"query {query['query']} has {'WHERE' if is_plain else query['operator']}, but joins in SQL know only "
+            "JOIN and FOLLOWED BY with equalities; register the query with a Broker"
+        )
 
 
 def _graph(query: JoinQuery) -> JoinGraph:
