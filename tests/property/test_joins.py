@@ -2,19 +2,18 @@
 
 from collections import Counter
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
 
-from sardonyx import Broker, Document, errors
+from sardonyx import Broker, Document
 from tests.property.profiles import PAIRS, SEED, shortened
 from tests.support.drivers import join_runs
-from tests.support.generators.joins import Scenario, reduced, scenario
+from tests.support.generators.joins import Scenario, scenario
 from tests.support.oracles.joins import TooManyError
 
 SCENARIOS = min(PAIRS // 10, 2_000 + PAIRS // 100)
-SHOWN = 3
 WINDOW_S = 10
 STREAMING = 20_000
 
@@ -30,35 +29,8 @@ def _expected(seed: int) -> tuple[Scenario, join_runs.Outcome] | None:
         return None
 
 
-def _fault(made: Scenario, told: join_runs.Outcome, restart: Path | None, shuffled: bool) -> str | None:
-    try:
-        found = join_runs.played(made, restart, shuffled)
-    except (errors.SardonyxError, AssertionError) as error:
-        return f"{type(error).__name__}: {error}"
-    if len(set(found.ids)) != len(found.ids):
-        return "two notifications have one id"
-    return told.difference(found)
-
-
 WAYS = {"as it is": (False, False), "restarted": (True, False), "shuffled": (False, True), "both": (True, True)}
 """How scenarios are played: through a restart in the middle, and with batches in another order of arrival."""
-
-
-def _report(made: Scenario, restart: Path | None, shuffled: bool) -> str:
-    """The smallest scenario found that fails in the same way of playing it."""
-    kind: list[str] = []
-
-    def fails(one: Scenario) -> bool:
-        try:
-            fault = _fault(one, join_runs.expected(one), restart, shuffled)
-        except (AssertionError, TooManyError, StopIteration, KeyError):
-            return False  # it makes no sense any longer
-        kind[:] = [fault] if fault else kind
-        return fault is not None
-
-    smallest = reduced(made, fails)
-    fails(smallest)
-    return f"{smallest}\n=> {''.join(kind)}"
 
 
 @pytest.mark.slow
@@ -100,20 +72,16 @@ def test_material() -> None:
 def test_agrees_with_definition(way: str, tmp_path: Path, count: int) -> None:
     """The same notifications with every call, the same late documents and repetitions, and the same results."""
     restarted, shuffled = WAYS[way]
-    restart = tmp_path / "state" if restarted else None
+    play = partial(join_runs.played, restart=tmp_path / "state" if restarted else None, shuffled=shuffled)
     failures = []
     for seed in range(SEED + list(WAYS).index(way), SEED + count, len(WAYS)):
         entry = _expected(seed)
         if entry is None:
             continue
         made, told = entry
-        fault = _fault(made, told, restart, shuffled)
-        if fault is not None:
+        if join_runs.fault(made, told, play) is not None:
             failures.append(made)
-    if failures:
-        failures.sort(key=lambda made: len(str(made)))
-        shown = "\n\n".join(_report(made, restart, shuffled) for made in failures[:SHOWN])
-        pytest.fail(f"{len(failures)} scenarios differ: {[made.seed for made in failures[:20]]}\n\n{shown}")
+    assert not failures, join_runs.smallest(failures, play)
 
 
 @pytest.mark.slow

@@ -1,7 +1,7 @@
 """Scenarios of joins played: by the definition, and by a broker in several ways, with outcomes that can be compared."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -9,25 +9,31 @@ from random import Random
 from typing import Any
 
 from sardonyx import Broker, Document, errors
-from sardonyx.model import Notification
+from sardonyx.model import Notification, to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings
-from tests.support.generators.joins import Action, Scenario
+from tests.support.generators.joins import Action, Scenario, reduced
 from tests.support.oracles import join_queries
 from tests.support.oracles.join_queries import Message
-from tests.support.oracles.joins import Definition, Material, RefusedError, canonical
+from tests.support.oracles.joins import Definition, Material, RefusedError, TooManyError, canonical
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass
 class Outcome:
-    """What each action of a scenario gave, and the ids of all notifications."""
+    """What each action of a scenario gave, and the ids of all notifications.
+
+    `due` counts absences and totals by action, subscription, kind and due time. `unsummed` counts the dead letters
+    about summands by action and subscription.
+    """
 
     told: list[Counter[Any]] = field(default_factory=list)
     late: list[list[str]] = field(default_factory=list)
     repetitions: list[int] = field(default_factory=list)
     refused: list[str] = field(default_factory=list)
     ids: list[str] = field(default_factory=list)
+    due: Counter[tuple[int, str, str, int]] = field(default_factory=Counter)
+    unsummed: Counter[tuple[int, str]] = field(default_factory=Counter)
 
     def difference(self, other: "Outcome") -> str | None:
         """What another outcome has more or less, in words."""
@@ -36,6 +42,9 @@ class Outcome:
         for number, (mine, theirs) in enumerate(zip(self.told, other.told, strict=True)):
             if mine != theirs:
                 return f"action {number}: missing {dict(mine - theirs)}, too many {dict(theirs - mine)}"
+        for name, ours, others in (("due", self.due, other.due), ("unsummed", self.unsummed, other.unsummed)):
+            if ours != others:
+                return f"{name}: missing {dict(ours - others)}, too many {dict(others - ours)}"
         if self.late != other.late:
             return f"late {self.late} and {other.late}"
         return (
@@ -78,6 +87,9 @@ def expected(scenario: Scenario, material: Material | None = None, most: int = 2
                 outcome.refused.append(action.subscription.id)
         elif action.kind == "unregister":
             definition.unregister(action.name)
+        elif action.kind == "advance":
+            definition.advance(action.time_us)
+            action_of.append(number)
         for batch in batches(scenario, action):
             report = definition.publish(batch)
             late += report.late
@@ -88,6 +100,9 @@ def expected(scenario: Scenario, material: Material | None = None, most: int = 2
         outcome.told.append(Counter())
     for one in definition.notifications():
         outcome.told[action_of[one.batch]][one.signature] += 1
+        if one.kind != "match":
+            outcome.due[action_of[one.batch], one.subscription_id, one.kind, one.timestamp_us] += 1
+    outcome.unsummed.update((action_of[batch], name) for name, batch in definition.unsummed())
     return outcome
 
 
@@ -104,8 +119,8 @@ def settings(lateness_us: int, threads: int | None = None) -> BrokerSettings:
     return BrokerSettings(joins=JoinSettings(lateness=lateness, ahead=ahead), threads=threads)
 
 
-def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = False) -> Outcome:
-    """What a broker says; with `restart` its state goes through that file and a fresh broker in the middle."""
+def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = False, restarts: int = 1) -> Outcome:
+    """What a broker says; with `restart` its state goes through that file and a fresh broker, at even distances."""
     # A few documents at a time are done before another thread is awake; some scenarios use several all the same.
     threads = 2 if scenario.seed % 5 == 0 else 1
     broker = Broker(settings(scenario.lateness_us, threads))
@@ -113,6 +128,7 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
     random = Random(scenario.seed)
     registered: dict[str, dict[str, Any]] = {}
     reports: list[list[Notification]] = []
+    stops = [len(scenario.actions) * part // (restarts + 1) for part in range(1, restarts + 1)]
     first: range = range(0)
     if scenario.seed % 3:  # what is registered first is registered at once
         first = range(next((at for at, one in enumerate(scenario.actions) if one.subscription is None), 0))
@@ -120,11 +136,12 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
         outcome.refused = register_many(broker, rows)
         registered = {row["subscription_id"]: row for row in rows if row["subscription_id"] not in outcome.refused}
     for number, action in enumerate(scenario.actions):
-        if restart is not None and registered and number >= len(scenario.actions) // 2:
-            broker, restart = restarted(broker, registered, restart), None
+        if restart is not None and registered and stops and number >= stops[0]:
+            broker, stops = restarted(broker, registered, restart), stops[1:]
         late: list[str] = []
         repetitions = 0
         told: list[Notification] = []
+        answers: Iterable[Any] = ()
         if number in first:
             pass
         elif action.subscription is not None:
@@ -139,16 +156,26 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
             if action.name in registered:
                 broker.unregister(action.name)
                 del registered[action.name]
+        elif action.kind == "advance":
+            answers = [broker.advance(timestamp(action.time_us))]
         elif action.messages:
             documents = [document(message) for message in action.messages]
             if shuffled and scenario.together:
                 random.shuffle(documents)
-            for report in published(broker, documents, scenario.together, random):
-                unexpected = [letter for letter in report.dead_letters if letter.kind != "late_document"]
-                assert unexpected == [], unexpected
-                late += [letter.document_id for letter in report.dead_letters]
-                repetitions += report.repetitions
-                told += report.notifications
+            answers = published(broker, documents, scenario.together, random)
+        for report in answers:
+            for letter in report.dead_letters:
+                if letter.kind == "late_document":
+                    late.append(letter.document_id)
+                else:
+                    assert "number" in letter.message, letter
+                    outcome.unsummed[number, letter.subscription_id] += 1
+            repetitions += report.repetitions
+            told += report.notifications
+        for one in told:
+            assert (one.due is None) == (one.kind == "match"), one
+            if one.due is not None:
+                outcome.due[number, one.subscription_id, one.kind, to_microseconds(one.due)] += 1
         outcome.late.append(sorted(late))
         outcome.repetitions.append(repetitions)
         reports.append(told)
@@ -156,6 +183,35 @@ def played(scenario: Scenario, restart: Path | None = None, shuffled: bool = Fal
     outcome.ids = [one.notification_id for told in reports for one in told]
     outcome.told = [Counter(signature(one, known) for one in told) for told in reports]
     return outcome
+
+
+def fault(scenario: Scenario, told: Outcome, play: Callable[[Scenario], Outcome]) -> str | None:
+    """How playing a scenario differs from what the definition told, in words."""
+    try:
+        found = play(scenario)
+    except (errors.SardonyxError, AssertionError) as error:
+        return f"{type(error).__name__}: {error}"
+    if len(set(found.ids)) != len(found.ids):
+        return "two notifications have one id"
+    return told.difference(found)
+
+
+def smallest(failures: Sequence[Scenario], play: Callable[[Scenario], Outcome], shown: int = 3) -> str:
+    """The report of failing scenarios: their seeds, and the shortest of them reduced as far as they still fail."""
+
+    def faulty(scenario: Scenario) -> str | None:
+        try:
+            return fault(scenario, expected(scenario), play)
+        except (AssertionError, TooManyError, StopIteration, KeyError):
+            return None  # it makes no sense any longer
+
+    reports = [f"{len(failures)} scenarios differ: {[each.seed for each in failures[:20]]}"]
+    for failure in sorted(failures, key=lambda each: len(str(each)))[:shown]:
+        # A smaller query may be refused, which is another fault.
+        kind = (faulty(failure) or "").split()[:1]
+        small = reduced(failure, lambda each, kind=kind: (faulty(each) or "").split()[:1] == kind)
+        reports.append(f"{small}\n=> {faulty(small)}")
+    return "\n\n".join(reports)
 
 
 def register(broker: Broker, row: dict[str, Any]) -> None:
@@ -204,4 +260,7 @@ def signature(one: Notification, known: dict[str, Notification]) -> Any:
     documents = tuple(signature(known[name], known) if name in known else name for name in one.documents)
     assert one.document_id == one.documents[-1]
     assert one.result is not None
+    if one.kind == "total":
+        assert list(one.documents) == sorted(one.documents), one
+        documents = tuple(sorted(documents, key=repr))  # the definition does not know the ids of derived documents
     return one.subscription_id, documents, canonical(one.result)

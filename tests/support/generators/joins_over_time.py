@@ -35,6 +35,12 @@ CONDITIONS = (
 )  # fmt: skip
 """`{l}` and `{r}` stand for variables on the left and on the right, and `#` for a constant."""
 
+PATH_CONDITIONS = (
+    "{l}/../n != {r}/../n", "count({l}/../*) > count({r}/../*)", "{r}/../n > #", "{l}/..//n < {r}/../n[. >= #]",
+    "sum({r}/..//n) - {l}/../n >= #", "name({l}/..) != name({r}/..)", "not({r}/../line)",
+)  # fmt: skip
+"""Conditions whose variables are elements."""
+
 BLOCKS = (
     "/*[id->k{n}][n->v{n}]",
     "/*[id->k{n}][n->v{n}][amount->w{n}]",
@@ -250,6 +256,8 @@ class PlainMaker(_OverTime):
         names = "kv" if self.chance(0.2) else "k"
         equalities = tuple(Equality(Operand(f"{name}{left}"), Operand(f"{name}{number}")) for name in names)
         where = self.where([f"v{each}" for each in range(number)], [f"v{number}"])
+        if self.chance(0.12):
+            where = self.random.choice(PATH_CONDITIONS).format(l=f"$k{left}", r=f"$k{number}")
         return Operator(self.kind(is_last), equalities, None, where)
 
 

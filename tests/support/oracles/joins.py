@@ -294,13 +294,16 @@ class Plan:
 
 
 def satisfies(operator: Operator, rows: Sequence[Row]) -> bool:
-    """Whether WHERE holds. libxml2 gets each variable as an element with the string-value of the variable's node."""
+    """Whether WHERE holds. lxml can pass only elements as nodes, so a new element stands for any other node."""
     if operator.where is None:
         return True
-    nodes, holder = bindings(rows), etree.Element("variables")
+    nodes, holder, variables = bindings(rows), etree.Element("variables"), {}
     for name in operator.tested:
-        etree.SubElement(holder, name).text = nodes[name].value
-    return bool(_compiled(f"boolean({operator.where})", ())(holder, **{each.tag: [each] for each in holder}))
+        variables[name] = [nodes[name].item]
+        if isinstance(nodes[name].item, str):
+            variables[name] = [etree.SubElement(holder, name)]
+            holder[-1].text = nodes[name].value
+    return bool(_compiled(f"boolean({operator.where})", ())(holder, **variables))
 
 
 def in_time(operator: Operator, left_us: int, right_us: int) -> bool:
