@@ -346,6 +346,9 @@ class Index:
     @property
     def joins(self) -> int:
         """How many joins are registered."""
+    @property
+    def has_deadlines(self) -> bool:
+        """Whether a registered join has answers that are known only once time has passed."""
     def explain_transformation(
         self,
         subscription_id: str,

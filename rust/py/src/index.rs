@@ -236,6 +236,11 @@ impl Index {
     }
 
     #[getter]
+    fn has_deadlines(&self) -> bool {
+        self.subscriptions.view().joins.has_deadlines()
+    }
+
+    #[getter]
     fn content_hash(&self) -> Option<String> {
         self.origin.map(|origin| format!("{:032x}", origin.content_hash))
     }

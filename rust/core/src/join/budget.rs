@@ -280,6 +280,11 @@ impl Budget {
         !self.left_out.is_empty() && self.left_out.contains_key(payer)
     }
 
+    /// The pattern nodes that are left out, in no order.
+    pub(super) fn definitions_left_out(&self) -> impl Iterator<Item = DefinitionId> {
+        self.left_out.keys().filter_map(|payer| if let Payer::Definition(id) = payer { Some(*id) } else { None })
+    }
+
     /// The queries that are left out, sorted.
     pub fn queries_left_out(&self) -> &[QueryId] {
         &self.queries

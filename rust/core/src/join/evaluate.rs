@@ -11,12 +11,12 @@ use super::compile::NO_PATH;
 use super::conditions::Pair;
 use super::frequent::Lists;
 use super::node_choice::{Given, NodeChoice};
-use super::parts::{EdgeId, QueryId, SourceId};
+use super::parts::{EdgeId, QueryId, Source, SourceId};
 use super::population::Population;
 use super::query::Query;
 use super::sets::{Decided, EMPTY, PossibleQuery, SetId, later};
 use super::state::{Arrived, Found, FoundDocument, Joined, State, StateFull};
-use super::tuple::{Cell, DocumentId, NOT_POSTED, Tuple};
+use super::tuple::{Cell, DocumentId, NOT_POSTED, Part, Tuple};
 use super::values::TupleId;
 use super::witnesses::Binding;
 use foldhash::fast::FixedState;
@@ -39,6 +39,46 @@ pub(super) struct Joining<'p> {
     singles: HashMap<SourceId, Arc<[QueryId]>, FixedState>,
     /// What was given out already by queries that may give the same out twice, and whether it was reported.
     given: HashMap<(QueryId, Documents, Given), bool, FixedState>,
+}
+
+impl<'p> Joining<'p> {
+    fn new(population: &'p Population, budget: &'p mut Budget, joined: Joined) -> Joining<'p> {
+        let (waiting, singles, given) = Default::default();
+        Joining { population, budget, joined, waiting, singles, given }
+    }
+}
+
+/// What a query found, as the parts of the tuple that its chains go on with. Its values are those of other tuples.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    source: SourceId,
+    parts: SmallVec<[Part; 1]>,
+    version: u64,
+    time: i64,
+    bindings: Vec<Binding>,
+    cells: Vec<Cell>,
+}
+
+impl Link {
+    pub(super) fn new(
+        population: &Population,
+        query: &Query,
+        source: SourceId,
+        left: &Tuple,
+        right: &Tuple,
+        nodes: &Given,
+    ) -> Link {
+        let (bindings, cells) = found_bindings(population, query, source, left, right, nodes);
+        let parts = left.parts.iter().chain(&right.parts).cloned().collect();
+        Link {
+            source,
+            parts,
+            version: left.version.min(right.version),
+            time: left.time.max(right.time),
+            bindings,
+            cells,
+        }
+    }
 }
 
 /// What a unit costs, one on the list of a value that a new one has, and a result, with each block of it.
@@ -70,13 +110,12 @@ impl State {
             return Ok(joined);
         }
         let limit = self.settings.state_bytes;
-        let needed = self.memory_bytes() + self.estimate(arrived);
+        let needed = self.memory_bytes() + self.estimate(population, arrived);
         if needed > limit {
             return Err(StateFull { needed, limit });
         }
         let document = self.enter(arrived);
-        let (singles, given) = (HashMap::default(), HashMap::default());
-        let mut run = Joining { population, budget, joined, waiting: VecDeque::new(), singles, given };
+        let mut run = Joining::new(population, budget, joined);
         for witness in &arrived.tuples {
             let payer = Payer::reader(population, witness.source);
             if run.budget.cost.charge(payer, TUPLE + witness.bindings.len() as u64) {
@@ -84,6 +123,46 @@ impl State {
                 run.waiting.push_back(tuple);
             }
         }
+        let joined = self.join_waiting(run);
+        self.leave(document);
+        joined.inspect(|_| self.note(arrived))
+    }
+
+    /// Lets chains go on with what timers found, as [`State::join`] does with what a document found.
+    pub(super) fn join_links(
+        &mut self,
+        population: &Population,
+        links: &[Link],
+        budget: &mut Budget,
+        counts_only: bool,
+    ) -> Result<Joined, StateFull> {
+        self.decisions.renew(population.version(), budget.queries_left_out(), self.settings.memory_bytes);
+        let mut run = Joining::new(population, budget, Joined { counts_only, ..Joined::default() });
+        for link in links {
+            let payer = Payer::Chain(link.source);
+            if !run.budget.is_left_out(&payer) && run.budget.cost.charge(payer, TUPLE + BLOCK * link.parts.len() as u64)
+            {
+                self.add_link(&mut run, link.clone());
+            }
+        }
+        self.join_waiting(run)
+    }
+
+    /// Makes a tuple of a link, if the state has room for it.
+    fn add_link(&mut self, run: &mut Joining<'_>, link: Link) {
+        let Link { source, parts, version, time, bindings, cells } = link;
+        let made = self.found_unit(source, parts, version, time, bindings, cells);
+        let bytes = made.kept_bytes() + run.population.watch_bytes(source);
+        if run.budget.state.charge(Payer::Chain(source), bytes as u64) {
+            run.waiting.push_back(made);
+        } else {
+            self.discard(made);
+        }
+    }
+
+    /// Joins the tuples that wait, and what chains find with them, and keeps them.
+    fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
+        let population = run.population;
         let mut done = Vec::with_capacity(run.waiting.len());
         while let Some(tuple) = run.waiting.pop_front() {
             if let Some(mut shard) = self.shard.take() {
@@ -91,23 +170,22 @@ impl State {
                 self.shard = Some(shard);
                 if let Err(full) = fetched {
                     done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
-                    self.leave(document);
                     return Err(full);
                 }
             }
             if self.shard.as_ref().is_none_or(|shard| shard.is_home) {
                 self.single(&mut run, &tuple);
             }
-            self.pairs(&mut run, &tuple, false);
-            // Seen from the left, what is older can only be right of a JOIN.
-            if population.has_joins() || tuple.time < self.newest {
-                self.pairs(&mut run, &tuple, true);
+            if population.parts().sources.get(tuple.source).is_some_and(Source::may_pair) {
+                self.pairs(&mut run, &tuple, false);
+                // Seen from the left, what is older can only be right of a JOIN.
+                if population.has_joins() || tuple.time < self.newest {
+                    self.pairs(&mut run, &tuple, true);
+                }
             }
             done.push(tuple);
         }
         done.into_iter().for_each(|tuple| self.keep(population, tuple));
-        self.leave(document);
-        self.note(arrived);
         Ok(run.joined)
     }
 
@@ -377,17 +455,8 @@ impl State {
                 return;
             }
             let search = searching(tuples(), population.parts().sources[source].definitions.len());
-            if !run.budget.cost.charge(payer.clone(), TUPLE + BLOCK * blocks + search) {
-                return;
-            }
-            let (bindings, cells) = found_bindings(population, query, source, left, right, &nodes);
-            let parts = left.parts.iter().chain(&right.parts).cloned().collect();
-            let (version, time) = (left.version.min(right.version), left.time.max(right.time));
-            let made = self.found_unit(source, parts, version, time, bindings, cells);
-            if run.budget.state.charge(payer, made.kept_bytes() as u64) {
-                run.waiting.push_back(made);
-            } else {
-                self.discard(made);
+            if run.budget.cost.charge(payer, TUPLE + BLOCK * blocks + search) {
+                self.add_link(run, Link::new(population, query, source, left, right, &nodes));
             }
         }
     }

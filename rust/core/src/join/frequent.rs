@@ -69,7 +69,7 @@ impl Frequent {
     }
 
     /// The edges that its tuples have, by the operand as which they have the value; None if they are not told apart.
-    fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<[EdgeId; 2]>> {
+    pub(super) fn edges(&self, partners: &HashMap<OperandId, EdgeId, FixedState>) -> Option<SmallVec<[EdgeId; 2]>> {
         let groups = self.groups.as_ref()?;
         let mut edges: SmallVec<[EdgeId; 2]> =
             groups.iter().filter_map(|group| partners.get(&group.operand).copied()).collect();

@@ -11,6 +11,8 @@ pub mod budget;
 mod compile;
 pub mod conditions;
 mod crowds;
+mod deadlines;
+pub mod doubts;
 mod evaluate;
 pub mod explain;
 mod flows;

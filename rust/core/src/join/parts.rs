@@ -6,6 +6,7 @@
 //! operator. Queries share all of these, so a document is taken apart once for all of them.
 
 use super::bounds::BoundIndex;
+use super::deadlines::TimedReaders;
 use super::paths::PathId;
 use super::query::Way;
 use super::shared::{SharedMap, SharedSlab};
@@ -63,6 +64,10 @@ pub struct Source {
     pub bounded: Vec<QueryId>,
     /// The same by their bounds, once a document has asked for them.
     pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
+    /// The `NEXT` and absence queries that have it on either side, sorted. They may be in `bounded`, but in no other field.
+    pub timed: Vec<QueryId>,
+    /// The same by their shapes, once a document has asked for them.
+    pub(super) by_shapes: OnceLock<Arc<TimedReaders>>,
     users: u32,
 }
 
@@ -79,10 +84,23 @@ pub(super) struct BoundedReaders {
 pub(super) const AS_FOLLOWER: i64 = -1;
 
 impl Source {
+    /// Whether a `JOIN` or a `FOLLOWED BY` may read it.
+    pub(super) fn may_pair(&self) -> bool {
+        !self.left.is_empty() || !self.right.is_empty() || self.followers > 0 || !self.bounded.is_empty()
+    }
+
+    /// Whether a query that needs time to pass reads it.
+    pub(super) fn needs_time(&self) -> bool {
+        !self.timed.is_empty() || !self.totals.is_empty()
+    }
+
     /// How long after its timestamp the queries without bounds need a tuple; None if none does.
     pub(super) fn longest_window(&self) -> Option<i64> {
         let windows = self.left.last_key_value().into_iter().chain(self.right.last_key_value());
-        windows.map(|(window, _)| *window).chain((self.followers > 0).then_some(AS_FOLLOWER)).max()
+        windows
+            .map(|(window, _)| *window)
+            .chain((self.followers > 0 || !self.timed.is_empty()).then_some(AS_FOLLOWER))
+            .max()
     }
 }
 
@@ -198,6 +216,8 @@ impl Parts {
             followers: 0,
             bounded: Vec::new(),
             by_bounds: OnceLock::new(),
+            timed: Vec::new(),
+            by_shapes: OnceLock::new(),
             users: 1,
         });
         self.source_ids.insert_mut(kind, id);

@@ -1,5 +1,6 @@
 //! Passing time: fires the timers that are due, in order, and makes notifications of what they find.
 
+use super::evaluate::Link;
 use super::flows::{Flows, Read, reads};
 use super::parts::SourceId;
 use super::population::Population;
@@ -35,6 +36,8 @@ pub struct Fired {
     pub document_id: Option<Arc<str>>,
     /// Results for subscriptions.
     pub found: Vec<Found>,
+    /// Results that chains go on with.
+    pub(super) links: Vec<Link>,
     /// Subscriptions that are undecided. [`pass`] fills in the number of the document.
     pub failures: Vec<Failure>,
 }
@@ -45,24 +48,54 @@ pub fn pass(population: &Population, state: &mut State, passing: Passing<'_>) ->
     let mut outcome = Outcome::default();
     let Some(first) = state.timers.first().filter(|timer| passing.until.fires(*timer)) else { return outcome };
     let mut ranks = Ranks::new(population, state, passing.held);
-    let (mut due, mut last) = (first.due, None);
-    'time: while let Some((mut timer, rank)) = ranks.first(state, due, passing.until) {
+    let mut due = first.due;
+    while let Some((mut timer, rank)) = ranks.first(state, due, passing.until) {
         due = timer.due;
-        loop {
-            if !last.replace(timer).is_some_and(|last| timer.ties_with(last)) {
-                if outcome.notifications.len() + outcome.failures.len() + outcome.derived.len() >= passing.limit {
-                    break 'time;
-                }
-            }
-            state.timers.remove(timer);
-            let fired = state.fire(population, timer);
-            outcome.add(tell_fired(population, state, fired, &passing));
+        let mut after = |state: &State, timer| {
             let mut later = state.timers.after(timer).take_while(|next| next.due == due && passing.until.fires(*next));
-            let Some(next) = later.find(|next| ranks.of(state, *next) == Some(rank)) else { break };
+            later.find(|next| ranks.of(state, *next) == Some(rank))
+        };
+        loop {
+            if outcome.notifications.len() + outcome.failures.len() + outcome.derived.len() >= passing.limit {
+                return outcome;
+            }
+            timer = fire_ties(population, state, timer, &mut after, &passing, &mut outcome);
+            let Some(next) = after(state, timer) else { break };
             timer = next;
         }
     }
     outcome
+}
+
+/// Fires a timer and those `after` it that tie with it, and gives the last of them. They are about the same document, and
+/// so may find the same: that is reported once, and chains go on with all of it at once.
+fn fire_ties(
+    population: &Population,
+    state: &mut State,
+    mut timer: Timer,
+    after: &mut impl FnMut(&State, Timer) -> Option<Timer>,
+    passing: &Passing<'_>,
+    outcome: &mut Outcome,
+) -> Timer {
+    let (mut chains, mut unpinned) = (Fired::default(), Vec::new());
+    loop {
+        state.timers.remove(timer);
+        let mut fired = state.fire(population, timer);
+        // What was found refers to these tuples.
+        unpinned.append(&mut state.watches.unpinned);
+        if !fired.links.is_empty() {
+            chains.links.append(&mut fired.links);
+            chains.document_id.clone_from(&fired.document_id);
+        }
+        outcome.add(tell_fired(population, state, fired, timer.due, passing));
+        let Some(next) = after(state, timer).filter(|next| next.ties_with(timer)) else { break };
+        timer = next;
+    }
+    outcome.add(tell_fired(population, state, chains, timer.due, passing));
+    state.watches.forget_reported();
+    state.watches.unpinned.append(&mut unpinned);
+    state.release_unpinned();
+    timer
 }
 
 /// Which timers are held, and in which order those of one due time fire.
@@ -129,23 +162,23 @@ impl State {
     /// The sources that a task reads.
     fn sources_of(&self, task: Task) -> [SourceId; 2] {
         match task {
-            Task::Next(_) | Task::Absence(_) => unreachable!("no watch sets a timer"),
+            Task::Next(watch) | Task::Absence(watch) => self.watched_sources(watch),
             Task::Total(_) => unreachable!("no total sets a timer"),
         }
     }
 
     /// Runs the task of a timer that has been removed.
-    fn fire(&mut self, _population: &Population, timer: Timer) -> Fired {
+    fn fire(&mut self, population: &Population, timer: Timer) -> Fired {
         match timer.task() {
-            Task::Next(_) | Task::Absence(_) => unreachable!("no watch sets a timer"),
+            Task::Next(watch) | Task::Absence(watch) => self.wake(population, watch),
             Task::Total(_) => unreachable!("no total sets a timer"),
         }
     }
 
     /// What a subscription waits for: how many things, and the first `limit` of them, earliest first.
-    pub fn pending(&mut self, population: &Population, subscription_id: &str, _limit: usize) -> (usize, Vec<Pending>) {
-        let Some(_subscription) = population.find(subscription_id) else { return (0, Vec::new()) };
-        (0, Vec::new())
+    pub fn pending(&mut self, population: &Population, subscription_id: &str, limit: usize) -> (usize, Vec<Pending>) {
+        let Some(subscription) = population.find(subscription_id) else { return (0, Vec::new()) };
+        self.watched_for(population, subscription, limit)
     }
 }
 

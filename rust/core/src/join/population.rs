@@ -7,6 +7,7 @@ use super::bounds::{Bound, BoundIndex, Dimension, Measures};
 use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, total, total_readings};
 use super::conditions::Forms;
 use super::crowds::Crowds;
+use super::deadlines::TimedReaders;
 use super::parts::{
     AS_FOLLOWER, BoundedReaders, DefinitionId, OperandId, Parts, QueryId, Source, SourceId, SourceKind,
 };
@@ -93,6 +94,8 @@ pub struct Population {
     joins: usize,
     /// How many queries need time to pass.
     timed: usize,
+    /// No window of these is longer.
+    longest_timed: i64,
     /// How many queries have bounds.
     bounded: usize,
     /// The streams that subscriptions publish, and how many of them do.
@@ -154,6 +157,7 @@ impl Population {
             forms: Forms::default(),
             joins: 0,
             timed: 0,
+            longest_timed: 0,
             bounded: 0,
             published: SharedMap::default(),
             subscriptions: SharedSlab::default(),
@@ -222,6 +226,26 @@ impl Population {
         self.timed > 0
     }
 
+    /// An upper bound of the windows of the queries that need time to pass; None if there is no such query.
+    pub(super) fn longest_timed_window(&self) -> Option<i64> {
+        self.has_deadlines().then_some(self.longest_timed)
+    }
+
+    /// The `NEXT` and absence queries that read a source; None if there are none.
+    pub(super) fn timed_readers(&self, id: SourceId) -> Option<&TimedReaders> {
+        let source = self.parts.sources.get(id).filter(|source| !source.timed.is_empty())?;
+        Some(source.by_shapes.get_or_init(|| Arc::new(TimedReaders::new(self, id))))
+    }
+
+    /// Has the shapes of some queries made again, because their subscriptions change.
+    fn forget_shapes(&mut self, queries: &[QueryId]) {
+        for key in queries.iter().map(|id| &self.queries[*id].key) {
+            if let Some(left) = key.left.filter(|_| key.needs_time()) {
+                self.parts.sources[left].by_shapes.take();
+            }
+        }
+    }
+
     /// Whether any block has a threshold.
     pub(super) fn has_thresholds(&self) -> bool {
         self.bounded > 0
@@ -234,8 +258,9 @@ impl Population {
             let keys = || source.bounded.iter().map(|query| (*query, &self.queries[*query].key));
             let singles = keys().filter(|(_, key)| key.left.is_none());
             let singles = BoundIndex::new(singles.map(|(query, key)| (query, 0, key.bounds.iter().copied())));
-            let sides =
-                keys().flat_map(|(_, key)| [(key, true, key.left), (key, false, key.left.and(Some(key.right)))]);
+            let sides = keys()
+                .filter(|(_, key)| !key.needs_time())
+                .flat_map(|(_, key)| [(key, true, key.left), (key, false, key.left.and(Some(key.right)))]);
             let own = sides.filter(|(key, is_left, side)| *side == Some(id) && !key.bounds_of(*is_left).is_empty());
             let pairs = BoundIndex::new(own.map(|(key, is_left, _)| {
                 let window = if is_left || key.kind == OperatorKind::Join { key.window } else { AS_FOLLOWER };
@@ -413,6 +438,7 @@ impl Population {
             }
         }
         let queries: Vec<QueryId> = self.queries.iter().map(|(id, _)| id).collect();
+        self.forget_shapes(&queries);
         for id in queries {
             self.queries[id].since = earliest.get(&id).copied().unwrap_or(self.version);
         }
@@ -433,6 +459,7 @@ impl Population {
         }
         let steps = self.steps(&parsed, stream.as_ref(), &namespaces, &mut |_| {})?;
         self.remove(&id);
+        self.forget_shapes(&steps);
         let shape = match parsed.select {
             Select::Roots => Shape::Roots,
             Select::Construct { module, variables } => Shape::Constructed {
@@ -616,7 +643,7 @@ impl Population {
         let outdated = self.parts.loosen(&query);
         self.list_again(&outdated);
         let id = self.queries.insert(query);
-        if key.left.is_some() {
+        if key.left.is_some() && !key.needs_time() {
             self.trie.insert(&key.edges, id);
         }
         self.count_reader(id, &key, true);
@@ -643,13 +670,23 @@ impl Population {
         };
         let is_join = key.left.is_some() && key.kind == OperatorKind::Join;
         self.joins = self.joins.wrapping_add_signed(isize::from(is_join) * change as isize);
+        if is_added && key.needs_time() {
+            self.longest_timed = if self.timed == 0 { key.window } else { self.longest_timed.max(key.window) };
+        }
+        let is_watched = key.left.is_some() && key.needs_time();
         self.timed = self.timed.wrapping_add_signed(isize::from(key.needs_time()) * change as isize);
         self.bounded = self.bounded.wrapping_add_signed(isize::from(!key.bounds.is_empty()) * change as isize);
         for (is_left, source) in key.left.map(|left| (true, left)).into_iter().chain([(false, key.right)]) {
             let source: &mut Source = &mut self.parts.sources[source];
+            if is_watched {
+                list(&mut source.timed, id);
+                source.by_shapes.take();
+            }
             if !key.bounds_of(is_left).is_empty() {
                 list(&mut source.bounded, id);
                 source.by_bounds.take();
+            } else if is_watched {
+                // Watches keep the tuples that it needs.
             } else if key.total.is_some() {
                 list(&mut source.totals, id);
             } else if key.left.is_none() {
@@ -728,6 +765,7 @@ impl Population {
             self.count_target(&subscription.reads, publish, -1);
         }
         remove_sorted(&mut self.queries[subscription.last_step()].subscriptions, number);
+        self.forget_shapes(&subscription.steps);
         for query in subscription.steps.iter().rev() {
             self.drop_query(*query);
         }
@@ -748,6 +786,7 @@ impl Population {
             // Gone with its last reader; a query before it may go on for others.
             if let SourceKind::Found(before) = self.parts.sources[left].kind
                 && self.parts.sources[left].left.is_empty()
+                && self.parts.sources[left].timed.is_empty()
                 && self.queries.get(before).is_some()
             {
                 self.queries[before].found = None;

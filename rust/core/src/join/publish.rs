@@ -1,12 +1,13 @@
 //! A batch of documents, from trees to notifications; results on derived streams go the same way again.
 
 use super::budget::{Budget, Excess, Limits, Payer};
+use super::evaluate::Link;
 use super::parts::{DefinitionId, QueryId};
 use super::passing::{Fired, Passing, pass};
 use super::population::Population;
 use super::query::{Shape, SubscriptionId};
 use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, notification_id, own_limits};
-use super::state::{Admission, Arrived, Found, Settings, State, StateFull};
+use super::state::{Admission, Arrived, Found, Joined, Settings, State, StateFull, stamped};
 use super::time::{MOMENTS, duration, written};
 use super::timers::Until;
 use super::witnesses::{Published, Witnesses, derived_witnesses};
@@ -179,28 +180,43 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
     batch.sort_by(|a, b| (a.time, a.stream, a.id).cmp(&(b.time, b.stream, b.id)));
     // The largest clock, with the number of its document and the time at which that is joined.
     let mut latest: Option<(i64, u32, i64)> = None;
-    for message in batch {
+    // Timestamps do not depend on how far the clock has moved within the batch.
+    let (before, mut batch) = (state.clock(), batch.into_iter().peekable());
+    while let Some(message) = batch.next() {
         if let Some(refusal) = unbelievable(state.settings(), &message) {
             outcome.refused.push((message.number, refusal));
             continue;
         }
         let Message { number, stream, id, time, arrival, now, version, witnesses } = message;
-        let (time, clock) = state.stamped(time, arrival);
+        let (time, clock) = stamped(before, time, arrival);
         latest = latest.max(Some((clock, number, now)));
         let Witnesses { tuples, unsearched } = witnesses;
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
         outcome.add(hear_all(population, state, number, &arrived, now, unsearched, wanted));
+        // Time passes as far as that makes no other document of the batch late, so that watches end early.
+        if population.has_deadlines() && batch.peek().is_some_and(|next| clock < next.time) {
+            outcome.add(move_clock(population, state, clock, number, now, wanted));
+        }
     }
     if let Some((clock, number, now)) = latest {
-        if state.timers.count() > 0 {
-            let watermark =
-                state.clock().map_or(clock, |own| own.max(clock)).saturating_sub(state.settings().lateness_us);
-            let passing =
-                Passing { until: Until::Watermark(watermark), number, now, held: &[], limit: usize::MAX, wanted };
-            outcome.add(pass(population, state, passing));
-        }
-        state.advance(clock);
+        outcome.add(move_clock(population, state, clock, number, now, wanted));
     }
+    outcome
+}
+
+/// Fires what a document's clock makes due, and then moves the watermark.
+fn move_clock(
+    population: &Population,
+    state: &mut State,
+    clock: i64,
+    number: u32,
+    now: i64,
+    wanted: Wanted,
+) -> Outcome {
+    let watermark = state.clock().map_or(clock, |own| own.max(clock)).saturating_sub(state.settings().lateness_us);
+    let passing = Passing { until: Until::Watermark(watermark), number, now, held: &[], limit: usize::MAX, wanted };
+    let outcome = pass(population, state, passing);
+    state.advance(clock);
     outcome
 }
 
@@ -226,19 +242,30 @@ pub(super) fn hear_all(
     unsearched: Vec<DefinitionId>,
     wanted: Wanted,
 ) -> Outcome {
-    within_budget(population, state, number, now, unsearched, wanted, |hearing| hearing.hear(arrived))
+    let occasion = Occasion { number, time: arrived.time, now, wanted };
+    within_budget(population, state, occasion, unsearched, |hearing| hearing.hear(arrived))
 }
 
 /// Makes notifications of what a timer found, and joins the documents that its results are, with the budget of a document.
-pub(super) fn tell_fired(population: &Population, state: &mut State, fired: Fired, passing: &Passing<'_>) -> Outcome {
+pub(super) fn tell_fired(
+    population: &Population,
+    state: &mut State,
+    fired: Fired,
+    time: i64,
+    passing: &Passing<'_>,
+) -> Outcome {
     let Passing { number, now, wanted, .. } = *passing;
     let mut outcome = Outcome::default();
-    if !fired.found.is_empty() {
-        outcome = within_budget(population, state, number, now, Vec::new(), wanted, |hearing| {
+    if !fired.found.is_empty() || !fired.links.is_empty() {
+        outcome = within_budget(population, state, Occasion { number, time, now, wanted }, Vec::new(), |hearing| {
             hearing.tell(&fired.found);
+            if !fired.links.is_empty() {
+                hearing.follow(&fired.links);
+            }
             true
         });
     }
+    state.doubt_results(population, &fired.failures, time);
     outcome.failures.extend(fired.failures);
     for failure in &mut outcome.failures {
         (failure.number, failure.document_id) = (number, fired.document_id.clone());
@@ -246,15 +273,24 @@ pub(super) fn tell_fired(population: &Population, state: &mut State, fired: Fire
     outcome
 }
 
+/// A document or a timer, for which there is a budget.
+#[derive(Clone, Copy)]
+struct Occasion {
+    /// The number of the document in its batch.
+    number: u32,
+    /// Its timestamp, or the due time.
+    time: i64,
+    now: i64,
+    wanted: Wanted,
+}
+
 /// Does `first`, which says whether anything was heard, and joins the documents that come of it. Where the budget does not
 /// suffice, all is undone, and tried again without the most expensive subscriptions.
 fn within_budget(
     population: &Population,
     state: &mut State,
-    number: u32,
-    now: i64,
+    Occasion { number, time, now, wanted }: Occasion,
     unsearched: Vec<DefinitionId>,
-    wanted: Wanted,
     first: impl Fn(&mut Hearing<'_>) -> bool,
 ) -> Outcome {
     let Settings { cost_limit, state_bytes, .. } = *state.settings();
@@ -284,7 +320,12 @@ fn within_budget(
             if is_heard {
                 let undecided = budget.undecided(population).into_iter();
                 outcome.failures.extend(undecided.map(|(id, excess)| Failure::new(number, id, excess.into())));
+                if population.has_deadlines() {
+                    state.doubt_left_out(population, &budget, time);
+                    state.doubt_results(population, &outcome.failures, time);
+                }
             }
+            state.commit(population);
             return outcome;
         }
         state.undo(mark);
@@ -362,14 +403,29 @@ impl Hearing<'_> {
         let joined = match joined {
             Ok(joined) => joined,
             Err(refusal) => {
+                if matches!(refusal, Refusal::Full(_)) {
+                    self.state.doubt_refused(self.population, arrived);
+                }
                 self.outcome.refused.push((self.number, refusal));
                 return false;
             }
         };
+        self.add(&joined);
+        true
+    }
+
+    /// Lets chains go on with what timers found.
+    fn follow(&mut self, links: &[Link]) {
+        match self.state.join_links(self.population, links, self.budget, self.counts_only) {
+            Ok(joined) => self.add(&joined),
+            Err(full) => self.outcome.refused.push((self.number, full.into())),
+        }
+    }
+
+    fn add(&mut self, joined: &Joined) {
         self.outcome.pairs += joined.pairs;
         self.outcome.count += joined.count;
         self.tell(&joined.found);
-        true
     }
 
     /// Makes notifications of what was found.

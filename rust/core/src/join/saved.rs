@@ -3,12 +3,15 @@
 //! A saved state names the parts of its population by what they are, so it can go on with another population: after a
 //! restart, or with a later generation.
 
+use super::deadlines::Numbered;
+use super::doubts::Doubt;
 use super::names::{Name, Names};
 use super::population::Population;
 use super::publish::Message;
 use super::state::{State, name_hash};
 use super::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use super::upgrade::{Merger, Upgrade};
+use super::values::TupleId;
 use super::witnesses::{Binding, RootText, UnitWitness, Witness, Witnesses};
 use crate::index::bytes::{Malformed, Read, Reader, Writer};
 use foldhash::fast::FixedState;
@@ -18,7 +21,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-const MAGIC: &[u8; 8] = b"SDXJOIN3";
+const MAGIC: &[u8; 8] = b"SDXJOIN4";
+/// The same without sections at its end. A state that has nothing to put there is written so.
+const WITHOUT_SECTIONS: &[u8; 8] = b"SDXJOIN3";
 /// The same layout, but the thresholds of blocks are part of the paths that it names, see [`Upgrade`].
 const AS_WRITTEN: &[u8; 8] = b"SDXJOIN2";
 /// The same content as that, without a checksum before it.
@@ -26,6 +31,9 @@ const UNCHECKED: &[u8; 8] = b"SDXJOIN1";
 /// The seed of the checksum, so that a damaged mark does not pass for [`AS_WRITTEN`], whose seed is zero.
 const SEED: u64 = 3;
 const CHECKSUM_BYTES: usize = 16;
+/// The tags of sections.
+const WATCHES: u32 = 1;
+const DOUBTS: u32 = 2;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
 pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
@@ -164,10 +172,12 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     let mut values = Table::new();
     let mut body = Writer::default();
     // A part that is gone has no name, and nothing that is left looks at it.
-    let kept: Vec<(i64, &Tuple)> =
-        state.kept().filter(|(_, tuple)| parts.sources.get(tuple.source).is_some()).collect();
+    let kept: Vec<(i64, TupleId, &Tuple)> =
+        state.kept().filter(|(.., tuple)| parts.sources.get(tuple.source).is_some()).collect();
     body.length(kept.len());
-    for (until, tuple) in kept {
+    let mut tuples = vec![None; state.tuples.bound()];
+    for (number, (until, id, tuple)) in (0..).zip(kept) {
+        tuples[id as usize] = Some(number);
         body.small(sources.number(tuple.source));
         body.large(tuple.version);
         body.signed(tuple.time);
@@ -194,8 +204,22 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
             body.small(values.number(cell.value));
         }
     }
+    let mut sections = [(WATCHES, Writer::default()), (DOUBTS, Writer::default())];
+    state.write_watches(&mut sections[0].1, |kind, id| match kind {
+        Numbered::Tuple => tuples[id as usize],
+        Numbered::Source => parts.sources.get(id).map(|_| sources.number(id)),
+        Numbered::Definition => parts.definitions.get(id).map(|_| definitions.number(id)),
+        Numbered::Operand => parts.operands.get(id).map(|_| operands.number(id)),
+    });
+    state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
+    let mut magic = WITHOUT_SECTIONS;
+    for (tag, section) in sections.into_iter().filter(|(_, section)| !section.bytes.is_empty()) {
+        magic = MAGIC;
+        body.small(tag);
+        body.block(&section.bytes);
+    }
     let mut out = Writer::default();
-    out.bytes.extend(MAGIC);
+    out.bytes.extend(magic);
     out.bytes.extend([0; CHECKSUM_BYTES]);
     out.large(population.version());
     out.option(state.clock(), Writer::signed);
@@ -242,14 +266,15 @@ fn checked(bytes: &[u8]) -> Read<&[u8]> {
     if let Some(content) = bytes.strip_prefix(UNCHECKED) {
         return Ok(content);
     }
-    let Some(rest) = bytes.strip_prefix(MAGIC).or_else(|| bytes.strip_prefix(AS_WRITTEN)) else {
+    let Some(rest) = [MAGIC, WITHOUT_SECTIONS, AS_WRITTEN].into_iter().find_map(|magic| bytes.strip_prefix(magic))
+    else {
         return Err(Malformed(if bytes.starts_with(&MAGIC[..7]) && bytes > MAGIC.as_slice() {
             "this state of joins was saved by a newer release of Sardonyx: upgrade Sardonyx to restore it"
         } else {
             "this is no saved state of joins (its first bytes are not \"SDXJOIN\" and a version)"
         }));
     };
-    let seed = if bytes.starts_with(MAGIC) { SEED } else { 0 };
+    let seed = if bytes.starts_with(AS_WRITTEN) { 0 } else { SEED };
     match rest.split_at_checked(CHECKSUM_BYTES) {
         Some((checksum, content)) if xxh3_128_with_seed(content, seed).to_le_bytes() == checksum => Ok(content),
         _ => Err(Malformed("the saved state of joins is damaged or cut off: its checksum does not match its content")),
@@ -305,7 +330,8 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     let has_all_subscriptions = dropped.changed.is_empty() && dropped.missing.is_empty();
     let since: HashMap<&str, (&[u8], u64), FixedState> =
         known.into_iter().map(|(id, identity, since)| (id, (identity, since))).collect();
-    let upgrade = if bytes.starts_with(MAGIC) { None } else { Upgrade::new(population) };
+    let is_as_written = bytes.starts_with(AS_WRITTEN) || bytes.starts_with(UNCHECKED);
+    let upgrade = if is_as_written { Upgrade::new(population) } else { None };
     let named = upgrade.as_ref().map_or(&*population, |upgrade| &upgrade.written);
     let mut merger = Merger::default();
     let mut names = Names::new(named);
@@ -333,6 +359,7 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
     };
     state.start(clock, seen);
     let mut entered: Vec<Option<u32>> = vec![None; documents.len()];
+    let mut tuples: Vec<Option<TupleId>> = Vec::new();
     for _ in 0..reader.length()? {
         let source = reader.small()?;
         let source = at(&sources, source)?;
@@ -372,19 +399,43 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         if !is_sound {
             return Err(Malformed("a tuple refers to nothing").into());
         }
+        let mut kept = None;
         if let Some(source) = source {
             let made = state.restored(named, source, version, time, unit_parts, bindings, cells);
             match &upgrade {
-                None => _ = state.keep_until(population, made, until),
+                None => kept = Some(state.keep_until(population, made, until)),
                 Some(upgrade) if made.bindings[0].definition == parts.sources[source].definitions[0] => {
                     merger.keep(upgrade, population, state, made, until);
                 }
                 Some(_) => return Err(Malformed("a tuple does not begin with its root").into()),
             }
         }
+        tuples.push(kept);
     }
-    if !reader.is_empty() {
-        return Err(Malformed("more bytes follow its end").into());
+    let number = |kind, number: u32| {
+        let table = match kind {
+            Numbered::Tuple => &tuples,
+            Numbered::Source => &sources,
+            Numbered::Definition => &definitions,
+            Numbered::Operand => &operands,
+        };
+        *table.get(number as usize)?
+    };
+    // The checksum does not cover the mark of the format, so that must agree with the content.
+    if reader.is_empty() == bytes.starts_with(MAGIC) {
+        return Err(Malformed("its end is not where its format has it").into());
+    }
+    while !reader.is_empty() {
+        let (tag, section) = (reader.small()?, &mut Reader::new(reader.block()?));
+        match tag {
+            WATCHES => state.read_watches(section, number)?,
+            DOUBTS => {
+                while !section.is_empty() {
+                    state.doubts.insert(Doubt::read(section)?);
+                }
+            }
+            _ => return Err(Malformed("it has a section of an unknown kind").into()),
+        }
     }
     for document in entered.into_iter().flatten() {
         state.leave(document);

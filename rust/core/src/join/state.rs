@@ -2,6 +2,8 @@
 
 use super::buckets::Shard;
 use super::budget::{Payer, Purse};
+use super::deadlines::Watches;
+use super::doubts::Doubts;
 use super::flows::Flows;
 use super::frequent::{FREQUENT_BYTES, Frequent};
 use super::node_choice::Given;
@@ -171,6 +173,8 @@ pub struct State {
     pub(super) counters: Counters,
     pub(super) timers: Timers,
     pub(super) flows: Arc<Flows>,
+    pub(super) watches: Watches,
+    pub(super) doubts: Doubts,
     expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
     /// Documents that are not late when they come again.
     seen: BTreeSet<(i64, Name)>,
@@ -186,6 +190,8 @@ pub struct State {
     found_bytes: usize,
     /// Documents that were heard since [`State::begin`].
     heard: Vec<(i64, Name)>,
+    /// The tuples that were kept since then, and that watches have yet to see; by ascending serial.
+    fresh: Vec<(u64, TupleId)>,
 }
 
 /// A state as it was, to go back to.
@@ -212,6 +218,8 @@ impl State {
             counters: Counters::default(),
             timers: Timers::default(),
             flows: Arc::default(),
+            watches: Watches::default(),
+            doubts: Doubts::default(),
             expiry: BinaryHeap::new(),
             seen: BTreeSet::new(),
             clock: None,
@@ -221,6 +229,7 @@ impl State {
             unit_bytes: 0,
             found_bytes: 0,
             heard: Vec::new(),
+            fresh: Vec::new(),
         }
     }
 
@@ -246,7 +255,12 @@ impl State {
 
     /// How many documents, tuples, values and classes are kept.
     pub fn sizes(&self) -> [usize; 4] {
-        [self.documents.count(), self.tuples.count(), self.values.count(), self.classes.count()]
+        [
+            self.documents.count(),
+            self.tuples.count() + self.watches.packed_count(),
+            self.values.count(),
+            self.classes.count(),
+        ]
     }
 
     /// What was decided once and is remembered.
@@ -256,7 +270,12 @@ impl State {
 
     /// What the state takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.unit_bytes + self.values.memory_bytes() + self.frequent.len() * FREQUENT_BYTES + self.timers.memory_bytes()
+        self.tuple_bytes() + self.timers.memory_bytes() + self.watches.memory_bytes()
+    }
+
+    /// What the tuples take with their documents and values.
+    pub(super) fn tuple_bytes(&self) -> usize {
+        self.unit_bytes + self.values.memory_bytes() + self.frequent.len() * FREQUENT_BYTES
     }
 
     /// What what chains find may still take: half of the state belongs to documents, whatever there is to be found.
@@ -271,8 +290,24 @@ impl State {
         Mark { serial: self.serial, counters: self.counters }
     }
 
+    /// Ends what [`State::begin`] began: it cannot be undone any more.
+    pub(super) fn commit(&mut self, population: &Population) {
+        if !self.fresh.is_empty() {
+            let mut fresh = std::mem::take(&mut self.fresh);
+            fresh.drain(..).for_each(|(_, id)| self.watch(population, id));
+            self.fresh = fresh;
+            self.release_unpinned();
+        }
+    }
+
+    /// Whether a kept tuple is one that watches may refer to, because it will not be undone.
+    pub(super) fn is_settled(&self, id: TupleId) -> bool {
+        self.fresh.binary_search(&(self.tuples[id].serial, id)).is_err()
+    }
+
     /// Undoes what was heard since then.
     pub fn undo(&mut self, mark: Mark) {
+        self.fresh.clear();
         let tuples = self.tuples.iter().filter(|(_, tuple)| tuple.serial > mark.serial);
         let later: Vec<TupleId> = tuples.map(|(id, _)| id).collect();
         later.into_iter().for_each(|id| self.expire(id));
@@ -308,13 +343,7 @@ impl State {
 
     /// A document's timestamp, and how far it moves the clock.
     pub(super) fn stamped(&self, time: i64, arrival: i64) -> (i64, i64) {
-        if time == arrival {
-            // It happens as it arrives, and is not late because another one was quicker.
-            let time = time.max(self.clock.map_or(time, |clock| clock + 1));
-            return (time, time);
-        }
-        // What lies ahead makes nothing late that happens now.
-        (time, time.min(arrival))
+        stamped(self.clock, time, arrival)
     }
 
     /// Ends a batch of documents whose largest timestamp is this: moves the watermark, and lets go what it passed.
@@ -330,11 +359,19 @@ impl State {
                 break;
             }
             self.expiry.pop();
-            if self.tuples.get(tuple).is_some_and(|kept| kept.serial == serial) {
+            if self.tuples.get(tuple).is_none_or(|kept| kept.serial != serial) {
+                continue;
+            }
+            if self.watches.is_pinned(tuple) {
+                self.watches.hold_outlived(tuple);
+                self.release_unpinned();
+            } else {
                 self.counters.expired += 1;
                 self.expire(tuple);
             }
         }
+        self.end_watches(watermark);
+        self.doubts.expire(watermark);
     }
 
     /// The largest timestamp of a document, as far as it had come.
@@ -347,13 +384,16 @@ impl State {
         self.seen.iter().map(|(time, (stream, id))| (*time, stream.as_deref(), &**id))
     }
 
-    /// The tuples, oldest first, with the last watermark at which they are needed (`i64::MAX`: always).
-    pub(super) fn kept(&self) -> impl Iterator<Item = (i64, &Tuple)> {
+    /// The tuples, oldest first, with the last watermark at which more than watches need them (`i64::MAX`: always).
+    pub(super) fn kept(&self) -> impl Iterator<Item = (i64, TupleId, &Tuple)> {
         let ends: HashMap<u64, i64, FixedState> =
             self.expiry.iter().map(|Reverse((until, _, serial))| (*serial, *until)).collect();
-        let mut tuples: Vec<&Tuple> = self.tuples.iter().map(|(_, tuple)| tuple).collect();
-        tuples.sort_unstable_by_key(|tuple| tuple.serial);
-        tuples.into_iter().map(move |tuple| (ends.get(&tuple.serial).copied().unwrap_or(i64::MAX), tuple))
+        let mut tuples: Vec<(TupleId, &Tuple)> = self.tuples.iter().collect();
+        tuples.sort_unstable_by_key(|(_, tuple)| tuple.serial);
+        tuples.into_iter().map(move |(id, tuple)| {
+            let without_end = if self.watches.is_outlived(id) { i64::MIN } else { i64::MAX };
+            (ends.get(&tuple.serial).copied().unwrap_or(without_end), id, tuple)
+        })
     }
 
     /// Takes over the clock and what was seen of another state.
@@ -467,6 +507,12 @@ impl State {
     /// Keeps a tuple as long as something may join with it.
     pub(super) fn keep(&mut self, population: &Population, tuple: Tuple) {
         let until = population.needed_until(&tuple, &self.values);
+        if let Some(until) =
+            until.filter(|_| population.has_deadlines() && population.timed_readers(tuple.source).is_some())
+        {
+            let (serial, id) = (tuple.serial, self.keep_until(population, tuple, until));
+            return self.fresh.push((serial, id));
+        }
         match until.filter(|until| self.watermark().is_none_or(|watermark| watermark <= *until)) {
             Some(until) => _ = self.keep_until(population, tuple, until),
             None => self.discard(tuple),
@@ -603,15 +649,32 @@ impl State {
     }
 
     /// What a document will take, as far as it can be known before it is looked at.
-    pub(super) fn estimate(&self, arrived: &Arrived<'_>) -> usize {
+    pub(super) fn estimate(&self, population: &Population, arrived: &Arrived<'_>) -> usize {
         let tuple = |tuple: &UnitWitness<'_>| {
             let values: usize = tuple.values.iter().map(|witness| kept_length(&witness.value) + VALUE_BYTES).sum();
             let text = tuple.text.as_ref().map_or(0, |text| text.xml.len());
-            size_of::<Tuple>() + size_of::<Head>() + values + text + tuple.bindings.len() * size_of::<Binding>()
+            let watches = population.watch_bytes(tuple.source);
+            size_of::<Tuple>()
+                + size_of::<Head>()
+                + watches
+                + values
+                + text
+                + tuple.bindings.len() * size_of::<Binding>()
         };
         let tuples: usize = arrived.tuples.iter().map(tuple).sum();
         tuples + size_of::<DocumentEntry>() + arrived.id.len() + 16
     }
+}
+
+/// A document's timestamp, and how far it moves a clock.
+pub(super) fn stamped(clock: Option<i64>, time: i64, arrival: i64) -> (i64, i64) {
+    if time == arrival {
+        // It happens as it arrives, and is not late because another one was quicker.
+        let time = time.max(clock.map_or(time, |clock| clock + 1));
+        return (time, time);
+    }
+    // What lies ahead makes nothing late that happens now.
+    (time, time.min(arrival))
 }
 
 /// A hash of a document's stream and id; never zero.

@@ -73,7 +73,7 @@ impl Until {
 }
 
 /// What a timer takes in a B-tree whose nodes are half full.
-const TIMER_BYTES: usize = 2 * size_of::<Timer>();
+pub(super) const TIMER_BYTES: usize = 2 * size_of::<Timer>();
 
 /// The timers, earliest first.
 #[derive(Debug, Default)]

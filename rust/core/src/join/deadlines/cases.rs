@@ -1,0 +1,185 @@
+//! A left witness with its partners, and what they mean for the queries of a shape.
+
+use super::rows::{Allowance, Row};
+use super::shapes::{Member, Shape};
+use super::tree::{Point, VERSION, WINDOW};
+use super::watches::Partner;
+use crate::join::state::State;
+use crate::join::tuple::Tuple;
+use smallvec::{SmallVec, smallvec};
+
+/// What a right witness with the key of a left one costs.
+const MATCH: u64 = 10;
+/// What a shape may cost even if those before it have used up the allowance.
+const LEAST_ALLOWANCE: u64 = 10_000;
+
+/// A right witness with the key of the left one.
+pub(super) struct Match<'c> {
+    /// The place of its tuple among the partners.
+    pub(super) partner: usize,
+    /// How much later it is.
+    pub(super) gap: i64,
+    /// None if the rows cost too much.
+    pub(super) row: Option<&'c Row>,
+    /// Reaches the queries for which it is a right witness within the window.
+    pub(super) blocks: Point,
+    /// Reaches those of them whose condition it satisfies too; None if it satisfies no condition.
+    pub(super) satisfied: Option<Point>,
+}
+
+/// A left witness and the right witnesses with its key.
+pub(super) struct Case<'c> {
+    pub(super) shape: &'c Shape,
+    /// None if the rows cost too much. The case then stands for all queries, and is undecided.
+    pub(super) row: Option<&'c Row>,
+    pub(super) matches: &'c [Match<'c>],
+    is_next: bool,
+    /// Reaches the queries for which it is a left witness.
+    own: Point,
+    pub(super) allowance: &'c mut Allowance,
+}
+
+impl Case<'_> {
+    /// Visits the queries that are still open: those that have this left witness, that `limits` reach, whose window is at
+    /// least `from`, and that no match which `counts` has settled. A match settles an absence if it satisfies the query,
+    /// and a `NEXT` if it is a right witness. `visit` gets a query, its window and its version, and gives the longest
+    /// window that is wanted from then on. None: the search has used up the allowance.
+    pub(super) fn open(
+        &mut self,
+        from: i64,
+        limits: Option<&Point>,
+        counts: impl Fn(&Match<'_>) -> bool,
+        mut visit: impl FnMut(Member, i64, u64) -> i64,
+    ) -> Option<()> {
+        let mut wanted = self.own.clone();
+        wanted[WINDOW] = !from;
+        wanted.iter_mut().zip(limits.into_iter().flatten()).for_each(|(own, limit)| *own = *limit.min(own));
+        let matches = self.matches.iter().filter(|found| found.row.is_some() && counts(found));
+        let settled =
+            matches.filter_map(|found| if self.is_next { Some(&found.blocks) } else { found.satisfied.as_ref() });
+        let settled: SmallVec<[&[i64]; 4]> = settled.map(|point| &point[..]).collect();
+        let visit = |member, point: &[i64]| visit(member, !point[WINDOW], point[VERSION].cast_unsigned());
+        self.allowance.charge(self.shape.members.search(&wanted, &settled, visit))
+    }
+
+    /// Whether [`Case::open`] would visit any query.
+    pub(super) fn has_open(
+        &mut self,
+        from: i64,
+        limits: Option<&Point>,
+        counts: impl Fn(&Match<'_>) -> bool,
+    ) -> Option<bool> {
+        let mut is_found = false;
+        self.open(from, limits, counts, |_, _, _| {
+            is_found = true;
+            -1
+        })?;
+        Some(is_found)
+    }
+
+    /// Lowers `shortest` to the shortest window, from `from` on, of an absence that no match has settled.
+    pub(super) fn shortest(&mut self, from: i64, shortest: &mut Option<i64>) -> Option<()> {
+        self.open(
+            from,
+            None,
+            |_| true,
+            |_, window, _| *shortest.insert(shortest.map_or(window, |own| own.min(window))) - 1,
+        )
+    }
+}
+
+impl State {
+    /// Calls `each` for every case of a left tuple in some shapes. If a shape costs more than `cost_limit` has left, `each`
+    /// is called once more, for a case without a row.
+    pub(super) fn cases(
+        &self,
+        shapes: &[Shape],
+        is_next: bool,
+        left: &Tuple,
+        partners: &[Partner],
+        mut each: impl FnMut(&mut Case<'_>) -> Option<()>,
+    ) {
+        let mut allowance = Allowance(self.settings.cost_limit);
+        for shape in shapes.iter().filter(|shape| shape.was_there(left.version)) {
+            allowance.0 = allowance.0.max(LEAST_ALLOWANCE);
+            if self.cases_of(shape, is_next, left, partners, &mut allowance, &mut each).is_none() {
+                let own = everything(shape, 0, left.version);
+                let unknown = |(partner, right): (usize, &Partner)| {
+                    let right = &self.tuples[right.tuple];
+                    let gap = right.time - left.time;
+                    let blocks = everything(shape, gap, right.version);
+                    Match { partner, gap, row: None, satisfied: Some(blocks.clone()), blocks }
+                };
+                let matches: Vec<Match<'_>> = partners.iter().enumerate().map(unknown).collect();
+                each(&mut Case {
+                    shape,
+                    row: None,
+                    matches: &matches,
+                    is_next,
+                    own,
+                    allowance: &mut Allowance(u64::MAX),
+                });
+            }
+        }
+    }
+
+    fn cases_of(
+        &self,
+        shape: &Shape,
+        is_next: bool,
+        left: &Tuple,
+        partners: &[Partner],
+        allowance: &mut Allowance,
+        each: &mut impl FnMut(&mut Case<'_>) -> Option<()>,
+    ) -> Option<()> {
+        let lefts = shape.left.rows(left, allowance)?;
+        let mut rights: SmallVec<[(usize, Row); 2]> = SmallVec::new();
+        for (place, partner) in partners.iter().enumerate().filter(|_| !lefts.is_empty()) {
+            rights
+                .extend(shape.right.rows(&self.tuples[partner.tuple], allowance)?.into_iter().map(|row| (place, row)));
+        }
+        rights.sort_unstable_by(|(_, a), (_, b)| shape.right.key(a).cmp(shape.right.key(b)));
+        let first_right = VERSION + 1 + shape.left.measure_count();
+        let first_constant = first_right + shape.right.measure_count();
+        for row in &lefts {
+            let key = shape.left.key(row);
+            let from = rights.partition_point(|(_, right)| shape.right.key(right) < key);
+            let mut matches: SmallVec<[Match<'_>; 2]> = SmallVec::new();
+            for (partner, right) in rights[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {
+                allowance.charge(MATCH)?;
+                let tuple = &self.tuples[partners[*partner].tuple];
+                let gap = tuple.time - left.time;
+                let mut blocks = everything(shape, gap, tuple.version);
+                put(&mut blocks[first_right..], shape.right.measures(right, &self.values));
+                let mut satisfied = Some(blocks.clone());
+                if let Some(form) = &shape.form {
+                    let texts = form.inputs.iter().map(|input| {
+                        let (layout, row) = if input.is_left { (&shape.left, row) } else { (&shape.right, right) };
+                        layout.value(row, input.operand).map_or("", |value| self.values.whole(value))
+                    });
+                    let texts: SmallVec<[&str; 4]> = texts.collect();
+                    satisfied = satisfied.zip(form.measures(&texts, &mut allowance.0)?).map(|(mut point, measures)| {
+                        put(&mut point[first_constant..], measures);
+                        point
+                    });
+                }
+                matches.push(Match { partner: *partner, gap, row: Some(right), blocks, satisfied });
+            }
+            let mut own = everything(shape, 0, left.version);
+            put(&mut own[VERSION + 1..], shape.left.measures(row, &self.values));
+            each(&mut Case { shape, row: Some(row), matches: &matches, is_next, own, allowance })?;
+        }
+        Some(())
+    }
+}
+
+/// The point that reaches all bounds, the windows from `gap` on, and the queries that were there at a version.
+fn everything(shape: &Shape, gap: i64, version: u64) -> Point {
+    let mut point: Point = smallvec![i64::MAX; shape.members.corners(0).0.len()];
+    (point[WINDOW], point[VERSION]) = (!gap, version.cast_signed());
+    point
+}
+
+fn put(coordinates: &mut [i64], measures: impl IntoIterator<Item = i64>) {
+    coordinates.iter_mut().zip(measures).for_each(|(coordinate, measure)| *coordinate = measure);
+}

@@ -1,0 +1,210 @@
+//! What a watch reports when its timer fires.
+
+use super::cases::{Case, Match};
+use super::meet::shapes_of;
+use super::shapes::{Member, Shape};
+use super::watches::{Partner, Watch, WatchId};
+use crate::join::budget::Excess;
+use crate::join::doubts::{of_definition, of_stream, of_value};
+use crate::join::evaluate::Link;
+use crate::join::flows::reads;
+use crate::join::node_choice::Given;
+use crate::join::passing::Fired;
+use crate::join::population::Population;
+use crate::join::publish::{Failure, Reason};
+use crate::join::state::{Found, State};
+use crate::join::values::TupleId;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What a result costs.
+const RESULT: u64 = 70;
+
+/// A witness or a pair that satisfies a query.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Hit {
+    member: Member,
+    /// The right tuple of a pair.
+    pub(super) right: Option<TupleId>,
+    pub(super) nodes: Given,
+    /// The earliest version of the subscriptions for which it holds.
+    since: u64,
+}
+
+/// What is due for a watch at one time.
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    pub(super) hits: Vec<Hit>,
+    /// The queries that are undecided, each with the earliest version for which it is.
+    undecided: BTreeMap<(Member, u64), Excess>,
+    /// The shortest of the longer windows that are open.
+    shortest: Option<i64>,
+}
+
+impl State {
+    /// Reports what is due for a watch, and sets its timer again or removes it.
+    pub(in crate::join) fn wake(&mut self, population: &Population, id: WatchId) -> Fired {
+        let left = self.unpack(population, id);
+        let watch = &self.watches.all[id];
+        let Watch { awaited, due, end, .. } = *watch;
+        let (source, time) = (self.tuples[left].source, self.tuples[left].time);
+        let Verdict { hits, undecided, shortest } =
+            self.judge(population, shapes_of(population, source, awaited), watch, due);
+        let last = self.tuples[left].parts.last().map(|part| self.documents[part.document].id.clone());
+        let mut fired = Fired { document_id: last, ..Fired::default() };
+        self.report_undecided(population, left, &undecided, &mut fired);
+        hits.into_iter().for_each(|hit| self.report(population, left, due, hit, &mut fired));
+        if awaited.is_next {
+            let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&self.watches.all[id].partners);
+            partners.iter_mut().for_each(|partner| partner.is_waiting &= self.tuples[partner.tuple].time > due);
+            self.watches.all[id].partners.copy_from_slice(&partners);
+            self.set_times(id, self.first_waiting(&partners), end);
+        } else if let Some(shortest) = shortest {
+            self.set_times(id, time.saturating_add(shortest), end);
+        } else {
+            self.remove_watch(id);
+        }
+        fired
+    }
+
+    /// What some shapes of a watch have due at a time. The hits are distinct.
+    pub(super) fn judge(&self, population: &Population, shapes: &[Shape], watch: &Watch, due: i64) -> Verdict {
+        let (left, mut verdict) = (&self.tuples[watch.left], Verdict::default());
+        let elapsed = due.saturating_sub(left.time);
+        self.cases(shapes, watch.awaited.is_next, left, &watch.partners, |case| {
+            let mut members: SmallVec<[(Member, u64); 4]> = SmallVec::new();
+            if !watch.awaited.is_next {
+                let shortest = &mut verdict.shortest;
+                case.open(
+                    elapsed,
+                    None,
+                    |_| true,
+                    |member, window, since| {
+                        if window == elapsed {
+                            members.push((member, since));
+                        } else {
+                            *shortest = Some(shortest.map_or(window, |own| own.min(window)));
+                        }
+                        shortest.map_or(i64::MAX, |shortest| shortest - 1)
+                    },
+                )?;
+                let doubt = self.doubt_of(population, case, watch, due);
+                return self.add_hits(population, case, watch, None, &members, doubt, &mut verdict);
+            }
+            for found in case.matches.iter().filter(|found| found.gap == elapsed && found.satisfied.is_some()) {
+                if watch.partners[found.partner].is_waiting {
+                    members.clear();
+                    case.open(
+                        0,
+                        found.satisfied.as_ref(),
+                        |other| other.gap < elapsed,
+                        |member, _, since| {
+                            members.push((member, since));
+                            i64::MAX
+                        },
+                    )?;
+                    self.add_hits(population, case, watch, Some(found), &members, None, &mut verdict)?;
+                }
+            }
+            Some(())
+        });
+        verdict.hits.sort_unstable();
+        verdict.hits.dedup_by(|a, b| (a.member, a.right, &a.nodes) == (b.member, b.right, &b.nodes));
+        verdict
+    }
+
+    /// Adds the members that a case satisfies, with a match if they are pairs.
+    #[allow(clippy::too_many_arguments)] // what a hit is made of
+    fn add_hits(
+        &self,
+        population: &Population,
+        case: &mut Case<'_>,
+        watch: &Watch,
+        found: Option<&Match<'_>>,
+        members: &[(Member, u64)],
+        doubt: Option<Excess>,
+        verdict: &mut Verdict,
+    ) -> Option<()> {
+        let Some((first, _)) = members.first() else { return Some(()) };
+        let Some(row) = case.row.filter(|_| doubt.is_none()) else {
+            let excess = doubt.unwrap_or(Excess::Cost(self.settings.cost_limit));
+            verdict.undecided.extend(members.iter().map(|member| (*member, excess)));
+            return Some(());
+        };
+        case.allowance.charge(RESULT * members.len() as u64)?;
+        let right = found.map(|found| watch.partners[found.partner].tuple);
+        let nodes = population.queries()[first.query].key.outputs.iter().map(|output| {
+            let (layout, tuple, row) = match right.zip(found.and_then(|found| found.row)) {
+                Some((right, row)) if !output.is_left => (&case.shape.right, right, row),
+                _ => (&case.shape.left, watch.left, row),
+            };
+            self.tuples[tuple].bindings[layout.place(row, output.definition)].node
+        });
+        let nodes: Given = nodes.collect();
+        verdict.hits.extend(members.iter().map(|&(member, since)| Hit { member, right, nodes: nodes.clone(), since }));
+        Some(())
+    }
+
+    /// The limit that a possible partner of a case has met, up to a due time.
+    fn doubt_of(&self, population: &Population, case: &Case<'_>, watch: &Watch, due: i64) -> Option<Excess> {
+        let row = case.row.filter(|_| !self.doubts.is_empty())?;
+        let find = |subject: u64| self.doubts.find(subject, self.tuples[watch.left].time + 1..=due);
+        let [definitions, operands] = case.shape.names(population);
+        let streams = reads(population, [watch.awaited.source]).into_iter().flatten();
+        let mut subjects = definitions.iter().map(of_definition).chain(streams.map(|stream| of_stream(&stream)));
+        let values = operands.iter().zip(case.shape.left.key(row));
+        let of_values =
+            || values.map(|(name, value)| find(of_value(name, self.values.key(*value)))).reduce(Option::and);
+        subjects.find_map(find).or_else(|| of_values().flatten()).map(|doubt| doubt.excess(&self.settings))
+    }
+
+    fn report(&mut self, population: &Population, left: TupleId, due: i64, hit: Hit, fired: &mut Fired) {
+        let Hit { member, right, nodes, since } = hit;
+        let query = &population.queries()[member.query];
+        let sides = [Some(&self.tuples[left]), right.map(|right| &self.tuples[right])];
+        let mut newest = u64::MAX;
+        if query.repeats {
+            let documents = sides.iter().flatten().flat_map(|tuple| &tuple.parts).map(|part| part.document).collect();
+            let reported = self.watches.reported.entry((member, documents, nodes.clone())).or_insert(u64::MAX);
+            if *reported <= since {
+                return;
+            }
+            newest = std::mem::replace(reported, since) - 1;
+        }
+        match (query.found, sides) {
+            (Some(source), [Some(left), Some(right)]) if member.is_link => {
+                fired.links.push(Link::new(population, query, source, left, right, &nodes));
+            }
+            _ => {
+                let found = self.found(member.query, sides, nodes);
+                let due = right.is_none().then_some(due);
+                fired.found.push(Found { version: found.version.min(newest), since, due, ..found });
+            }
+        }
+    }
+
+    fn report_undecided(
+        &self,
+        population: &Population,
+        left: TupleId,
+        undecided: &BTreeMap<(Member, u64), Excess>,
+        fired: &mut Fired,
+    ) {
+        let mut failed: BTreeMap<Arc<str>, Excess> = BTreeMap::new();
+        let mut before = None;
+        for ((member, since), excess) in
+            undecided.iter().filter(|((member, _), _)| before.replace(*member) != Some(*member))
+        {
+            let own = population.queries()[member.query].subscriptions.iter().filter(|_| !member.is_link);
+            let all = member.is_link.then(|| population.subscriptions().iter()).into_iter().flatten();
+            let chains = all.map(|(_, chain)| chain).filter(|chain| chain.steps.contains(&member.query));
+            for subscription in own.map(|number| &population.subscriptions()[*number]).chain(chains) {
+                if (*since..=self.tuples[left].version).contains(&subscription.since) {
+                    failed.insert(subscription.id.clone(), *excess);
+                }
+            }
+        }
+        fired.failures.extend(failed.into_iter().map(|(id, excess)| Failure::new(0, id, Reason::Undecided(excess))));
+    }
+}

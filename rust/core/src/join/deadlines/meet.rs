@@ -1,0 +1,188 @@
+//! What a new tuple does to watches: it opens its own, and becomes a partner of others.
+
+use super::shapes::{Awaited, Shape, TimedReaders};
+use super::watches::{IDLE, Partner, WATCH_BYTES, Watch, WatchId};
+use crate::join::parts::{OperandId, SourceId};
+use crate::join::population::Population;
+use crate::join::state::State;
+use crate::join::values::TupleId;
+use smallvec::SmallVec;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Packed tuples are counted up to so many, to find the rarest value of a key.
+const MANY: usize = 64;
+
+/// What a right tuple means for a watch.
+#[derive(Default)]
+struct Meeting {
+    /// Whether it settles a query that the other partners leave open.
+    is_useful: bool,
+    /// Whether it is in a `NEXT` pair that satisfies a query.
+    is_waiting: bool,
+    /// Whether a later right tuple could still settle a query.
+    is_open_later: bool,
+    /// The shortest window of an absence that is still open.
+    shortest: Option<i64>,
+}
+
+/// The shapes that a left source has for what it awaits.
+pub(super) fn shapes_of(population: &Population, left: SourceId, awaited: Awaited) -> &[Shape] {
+    population.timed_readers(left).and_then(|readers| readers.shapes.get(&awaited)).map_or(&[], |shapes| shapes)
+}
+
+impl Population {
+    /// What the watches of a tuple of a source take at most.
+    pub(in crate::join) fn watch_bytes(&self, source: SourceId) -> usize {
+        self.timed_readers(source).map_or(0, |readers| readers.shapes.len() * WATCH_BYTES)
+    }
+}
+
+impl State {
+    /// Shows a kept tuple to the `NEXT` and absence queries, as a partner and as a left side. Tuples may come in any order.
+    /// This cannot be undone. The tuples that it makes needless stay until [`State::release_unpinned`].
+    pub(in crate::join) fn watch(&mut self, population: &Population, id: TupleId) {
+        let (source, time) = (self.tuples[id].source, self.tuples[id].time);
+        let Some(readers) = population.timed_readers(source) else { return };
+        let operands = self.rarest_operands(readers, id, false);
+        if self.watches.packed.count > 0 {
+            let cells = operands.iter().flat_map(|operand| self.tuples[id].cells_of(*operand));
+            let packed: Vec<WatchId> =
+                cells.flat_map(|cell| self.watches.packed.with_value(self.values.key(cell.value))).collect();
+            packed.into_iter().for_each(|watch| _ = self.unpack(population, watch));
+        }
+        for left in self.neighbours(population, readers, id, &operands, false) {
+            self.meet_watches(population, left, id);
+        }
+        for (awaited, shapes) in &readers.shapes {
+            self.open_watch(id, *awaited, shapes);
+        }
+        if time < self.newest {
+            for right in self.neighbours(population, readers, id, &self.rarest_operands(readers, id, true), true) {
+                self.meet_watches(population, id, right);
+            }
+        }
+    }
+
+    /// For each key that a tuple has, left of an operator or right of it, the operand whose values the fewest tuples have.
+    /// All equalities must hold, so that operand leads to all partners.
+    fn rarest_operands(&self, readers: &TimedReaders, id: TupleId, is_left: bool) -> SmallVec<[OperandId; 2]> {
+        let length = |operand: &&OperandId| -> usize {
+            let packed = |value| self.watches.packed.with_value(self.values.key(value)).take(MANY).count();
+            self.tuples[id]
+                .cells_of(**operand)
+                .map(|cell| self.values.postings(cell.value).len() + packed(cell.value))
+                .sum()
+        };
+        let keys = readers.keys[usize::from(is_left)].iter();
+        let rarest = keys.filter_map(|key| if key.len() == 1 { key.first() } else { key.iter().min_by_key(length) });
+        let mut operands: SmallVec<[OperandId; 2]> = rarest.copied().collect();
+        operands.sort_unstable();
+        operands.dedup();
+        operands
+    }
+
+    /// The tuples that share a value of some operands with a tuple and are within the longest window after it, if it `is_left`, or else
+    /// before it. The earliest comes first.
+    fn neighbours(
+        &self,
+        population: &Population,
+        readers: &TimedReaders,
+        id: TupleId,
+        operands: &[OperandId],
+        is_left: bool,
+    ) -> SmallVec<[TupleId; 4]> {
+        let (tuple, mut found) = (&self.tuples[id], SmallVec::<[(i64, TupleId); 4]>::new());
+        for operand in operands.iter().copied() {
+            let edges = &population.parts().operands[operand];
+            let partners = if is_left { &edges.as_left } else { &edges.as_right };
+            let mut before = None;
+            for value in tuple.cells_of(operand).map(|cell| cell.value) {
+                let frequent = self.frequent.get(&value).and_then(|frequent| frequent.edges(partners));
+                if before.replace(value) == Some(value) || frequent.is_some_and(|edges| edges.is_empty()) {
+                    continue;
+                }
+                for posting in self.values.postings(value) {
+                    let time = self.heads[posting.tuple as usize].time;
+                    let gap = if is_left { time - tuple.time } else { tuple.time - time };
+                    if (1..=readers.longest).contains(&gap) && partners.contains_key(&posting.operand) {
+                        found.push((time, posting.tuple));
+                    }
+                }
+            }
+        }
+        found.sort_unstable();
+        found.dedup();
+        found.into_iter().map(|(_, other)| other).filter(|other| self.is_settled(*other)).collect()
+    }
+
+    fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
+        let (left, mut shortest) = (&self.tuples[id], None);
+        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(0, &mut shortest));
+        if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
+            let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
+            let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };
+            let last = left.parts.last().map(|part| &self.documents[part.document]);
+            let tie = last.map_or(0, |document| xxh3_64(document.id.as_bytes()) as u32);
+            let watch = self.add_watch(Watch::new(awaited, tie, due, left.time.saturating_add(longest)));
+            self.watches.attach(watch, id);
+        }
+    }
+
+    fn meet_watches(&mut self, population: &Population, left: TupleId, right: TupleId) {
+        let (source, time) = (self.tuples[right].source, self.tuples[right].time);
+        for is_next in [false, true] {
+            let Some(id) = self.watches.find(left, Awaited { source, is_next }) else { continue };
+            let watch = &self.watches.all[id];
+            if time <= watch.end && watch.partners.iter().all(|partner| partner.tuple != right) {
+                self.meet(population, id, right);
+            }
+        }
+    }
+
+    /// Makes a right tuple a partner of a watch, if it changes anything.
+    fn meet(&mut self, population: &Population, id: WatchId, right: TupleId) {
+        self.counters.pairs += 1;
+        let watch = &self.watches.all[id];
+        let (left, time, is_next) = (&self.tuples[watch.left], self.tuples[right].time, watch.awaited.is_next);
+        let (gap, new) = (time - left.time, watch.partners.len());
+        let from = if is_next { 0 } else { watch.due.saturating_sub(left.time) };
+        let mut partners: SmallVec<[Partner; 4]> = SmallVec::from_slice(&watch.partners);
+        partners.push(Partner { tuple: right, is_waiting: false });
+        let mut meeting = Meeting::default();
+        self.cases(shapes_of(population, left.source, watch.awaited), is_next, left, &partners, |case| {
+            for found in case.matches.iter().filter(|found| found.partner == new) {
+                let satisfied = found.satisfied.as_ref();
+                if is_next {
+                    meeting.is_useful =
+                        meeting.is_useful || case.has_open(0, Some(&found.blocks), |own| own.gap < gap)?;
+                    meeting.is_waiting = meeting.is_waiting
+                        || (satisfied.is_some() && case.has_open(0, satisfied, |own| own.gap < gap)?);
+                } else if satisfied.is_some() && !meeting.is_useful {
+                    meeting.is_useful = case.has_open(from, satisfied, |own| own.partner != new)?;
+                }
+            }
+            meeting.is_open_later =
+                meeting.is_open_later || case.has_open(from.max(gap + 1), None, |own| own.gap <= gap)?;
+            if is_next { Some(()) } else { case.shortest(from, &mut meeting.shortest) }
+        });
+        if !meeting.is_useful {
+            return;
+        }
+        partners[new].is_waiting = meeting.is_waiting;
+        let end = if meeting.is_open_later { watch.end } else { time };
+        partners.retain(|partner| self.tuples[partner.tuple].time <= end);
+        let due = match meeting.shortest {
+            _ if is_next => self.first_waiting(&partners),
+            Some(shortest) => left.time.saturating_add(shortest),
+            None => return self.remove_watch(id),
+        };
+        self.set_partners(id, &partners);
+        self.set_times(id, due, end);
+    }
+
+    /// When the first of some partners' `NEXT` pairs is due.
+    pub(super) fn first_waiting(&self, partners: &[Partner]) -> i64 {
+        let waiting = partners.iter().filter(|partner| partner.is_waiting);
+        waiting.map(|partner| self.tuples[partner.tuple].time).fold(IDLE, i64::min)
+    }
+}

@@ -1,0 +1,59 @@
+//! The absences and `NEXT` pairs that one subscription waits for.
+
+use super::shapes::{Awaited, Member, Shape};
+use super::watches::Watch;
+use crate::join::passing::Pending;
+use crate::join::population::Population;
+use crate::join::query::Subscription;
+use crate::join::state::State;
+use std::collections::{BTreeSet, BinaryHeap};
+
+impl State {
+    /// How many absences and pairs of a subscription would be reported if no document came, and the first `limit` of them.
+    pub(in crate::join) fn watched_for(
+        &mut self,
+        population: &Population,
+        subscription: &Subscription,
+        limit: usize,
+    ) -> (usize, Vec<Pending>) {
+        let (mut count, mut first) = (0, BinaryHeap::new());
+        for step in subscription.steps.iter().copied() {
+            let query = &population.queries()[step];
+            let Some(source) = query.key.left.filter(|_| query.key.needs_time()) else { continue };
+            let shape = [Shape::new(population, &[(Member { query: step, is_link: false }, subscription.since)])];
+            let mut known = BTreeSet::new();
+            let awaiting = self.watches.all.iter().filter(|(_, watch)| watch.awaited == Awaited::by(&query.key));
+            let ids: Vec<u32> =
+                awaiting.map(|(id, _)| id).filter(|id| self.watched_sources(*id)[0] == source).collect();
+            for id in ids {
+                self.unpack(population, id);
+                let watch = &self.watches.all[id];
+                for due in self.due_times(watch, query.key.window) {
+                    for hit in self.judge(population, &shape, watch, due).hits {
+                        let parts = [watch.left].into_iter().chain(hit.right).flat_map(|id| &self.tuples[id].parts);
+                        let documents = parts.map(|part| self.documents[part.document].id.clone()).collect();
+                        let pending = Pending { due, documents };
+                        if !query.repeats || known.insert((pending.clone(), hit.nodes)) {
+                            count += 1;
+                            first.push(pending);
+                        }
+                        if first.len() > limit {
+                            first.pop();
+                        }
+                    }
+                }
+                self.release_unpinned();
+            }
+        }
+        (count, first.into_sorted_vec())
+    }
+
+    /// The times at which a watch may still report something for a query with a window.
+    fn due_times(&self, watch: &Watch, window: i64) -> BTreeSet<i64> {
+        if watch.awaited.is_next {
+            let waiting = watch.partners.iter().filter(|partner| partner.is_waiting);
+            return waiting.map(|partner| self.tuples[partner.tuple].time).collect();
+        }
+        [self.tuples[watch.left].time.saturating_add(window)].into_iter().filter(|due| *due >= watch.due).collect()
+    }
+}

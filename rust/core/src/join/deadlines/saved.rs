@@ -1,0 +1,96 @@
+//! The watches as a section of a saved state.
+
+use super::packed::Flat;
+use super::shapes::Awaited;
+use super::watches::{Partner, Watch};
+use crate::index::bytes::{Malformed, Read, Reader, Writer};
+use crate::join::state::State;
+
+/// What has a number that differs between a state and its saved form.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::join) enum Numbered {
+    Tuple,
+    Source,
+    Definition,
+    Operand,
+}
+
+/// Gives a packed tuple other numbers; None if its source has none.
+fn renumbered(mut flat: Flat<'_>, mut number: impl FnMut(Numbered, u32) -> Option<u32>) -> Option<Flat<'_>> {
+    flat.source = number(Numbered::Source, flat.source)?;
+    for binding in &mut flat.bindings {
+        binding.definition = number(Numbered::Definition, binding.definition).unwrap_or(u32::MAX);
+    }
+    flat.cells.retain(|cell| number(Numbered::Operand, cell.operand).map(|operand| cell.operand = operand).is_some());
+    Some(flat)
+}
+
+impl State {
+    /// Writes the watches. `number` gives the number that something has in the saved state, unless it is gone.
+    pub(in crate::join) fn write_watches(
+        &self,
+        writer: &mut Writer,
+        mut number: impl FnMut(Numbered, u32) -> Option<u32>,
+    ) {
+        for (_, watch) in self.watches.all.iter() {
+            let (left, packed) = if watch.packed.is_empty() {
+                (number(Numbered::Tuple, watch.left), None)
+            } else {
+                (None, renumbered(Flat::of(&watch.packed), &mut number))
+            };
+            if left.is_none() && packed.is_none() {
+                continue;
+            }
+            let Some(right) = number(Numbered::Source, watch.awaited.source) else { continue };
+            writer.option(left, Writer::small);
+            writer.option(packed, |writer, flat| writer.block(&flat.write()));
+            writer.small(right);
+            writer.bytes.push(u8::from(watch.awaited.is_next));
+            writer.small(watch.tie);
+            writer.signed(watch.due);
+            writer.signed(watch.end);
+            let partners = watch.partners.iter().filter_map(|own| Some((number(Numbered::Tuple, own.tuple)?, own)));
+            let partners: Vec<(u32, &Partner)> = partners.collect();
+            writer.length(partners.len());
+            for (tuple, partner) in partners {
+                writer.small(tuple);
+                writer.bytes.push(u8::from(partner.is_waiting));
+            }
+        }
+    }
+
+    /// Reads what [`State::write_watches`] wrote. `number` gives what a saved number has become, unless it is gone.
+    pub(in crate::join) fn read_watches(
+        &mut self,
+        reader: &mut Reader<'_>,
+        number: impl Fn(Numbered, u32) -> Option<u32>,
+    ) -> Read<()> {
+        while !reader.is_empty() {
+            let left = reader.option(Reader::small)?.and_then(|left| number(Numbered::Tuple, left));
+            let packed =
+                reader.option(|reader| Flat::read(reader.block()?))?.and_then(|flat| renumbered(flat, &number));
+            let (source, is_next) = (number(Numbered::Source, reader.small()?), reader.take(1)?[0] != 0);
+            let (tie, due, end) = (reader.small()?, reader.signed()?, reader.signed()?);
+            let partners = reader.list(|reader| {
+                let (tuple, is_waiting) = (number(Numbered::Tuple, reader.small()?), reader.take(1)?[0] != 0);
+                Ok(tuple.map(|tuple| Partner { tuple, is_waiting }))
+            })?;
+            let Some(source) = source else { continue };
+            let watch = Watch::new(Awaited { source, is_next }, tie, due, end);
+            match (left, packed) {
+                (Some(left), None) => {
+                    let id = self.add_watch(watch);
+                    self.watches.attach(id, left);
+                    self.set_partners(id, &partners.into_iter().flatten().collect::<Vec<_>>());
+                }
+                (None, Some(flat)) => {
+                    let id = self.add_watch(watch);
+                    self.watches.all[id].packed = self.watches.packed.add(id, &flat);
+                }
+                (None, None) => {}
+                (Some(_), Some(_)) => return Err(Malformed("a watch has two left tuples")),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! The `NEXT` and absence queries of a source, grouped so that each group is evaluated once for all of its queries.
+
+use super::rows::Layout;
+use super::tree::{Tree, VERSION, WINDOW};
+use crate::join::bounds::Dimension;
+use crate::join::conditions::Form;
+use crate::join::names::{Name, Names};
+use crate::join::parts::{OperandId, QueryId, SourceId};
+use crate::join::population::Population;
+use crate::join::query::QueryKey;
+use crate::xscl::ast::OperatorKind;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+
+/// A query, for those of its subscriptions that were registered with one version, or for the chains that go on with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Member {
+    pub(super) query: QueryId,
+    pub(super) is_link: bool,
+}
+
+/// Queries that differ only in their windows, their thresholds and the searched constants of their `WHERE`.
+#[derive(Debug)]
+pub(super) struct Shape {
+    pub(super) left: Layout,
+    pub(super) right: Layout,
+    pub(super) form: Option<Arc<Form>>,
+    /// After window and version, a point has the bounds of the left block, of the right block, and of the condition.
+    pub(super) members: Tree<Member>,
+    /// The names of the right side's pattern nodes and key operands, once a doubt has asked for them.
+    names: OnceLock<[Vec<Name>; 2]>,
+}
+
+impl Shape {
+    /// The shape of some members, each with the version since which it is there.
+    pub(super) fn new(population: &Population, members: &[(Member, u64)]) -> Shape {
+        let (parts, query) = (population.parts(), &population.queries()[members[0].0.query]);
+        let form = query.key.condition.as_ref().map(|condition| condition.form.clone());
+        let layout = |is_left: bool| {
+            let keys = key_operands(population, &query.key, is_left);
+            let measures = query.key.bounds_of(is_left).iter().map(|bound| bound.dimension.operand).collect();
+            let read = form
+                .iter()
+                .flat_map(|form| &form.inputs)
+                .filter(|input| input.is_left == is_left)
+                .map(|input| input.operand)
+                .collect();
+            Layout::new(parts, if is_left { &query.left } else { &query.right }, [keys, measures, read])
+        };
+        let mut points = Vec::new();
+        for (member, since) in members {
+            let key = &population.queries()[member.query].key;
+            points.extend([!key.window, since.cast_signed()]);
+            points.extend([true, false].iter().flat_map(|is_left| key.bounds_of(*is_left)).map(|bound| bound.least));
+            points.extend(key.condition.iter().flat_map(|condition| condition.bounds()));
+        }
+        let members = Tree::new(members.iter().map(|(member, _)| *member).collect(), points);
+        Shape { left: layout(true), right: layout(false), form, members, names: OnceLock::new() }
+    }
+
+    /// The longest window.
+    pub(super) fn longest(&self) -> i64 {
+        !self.members.corners(0).0[WINDOW]
+    }
+
+    /// Whether a member was there at a version.
+    pub(super) fn was_there(&self, version: u64) -> bool {
+        self.members.corners(0).0[VERSION] <= version.cast_signed()
+    }
+
+    /// The names of the right side's pattern nodes, and of its key operands.
+    pub(super) fn names(&self, population: &Population) -> &[Vec<Name>; 2] {
+        self.names.get_or_init(|| {
+            let mut names = Names::new(population);
+            let definitions = self.right.definitions().map(|id| names.definition(id)).collect();
+            [definitions, self.right.key_operands().map(|id| names.operand(id)).collect()]
+        })
+    }
+}
+
+fn key_operands(population: &Population, key: &QueryKey, is_left: bool) -> Vec<OperandId> {
+    let edges = key.edges.iter().map(|edge| &population.parts().edges[*edge]);
+    edges.map(|edge| if is_left { edge.left } else { edge.right }).collect()
+}
+
+/// What a left tuple is watched for: tuples of a source, as partners of one operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Awaited {
+    pub(super) source: SourceId,
+    pub(super) is_next: bool,
+}
+
+impl Awaited {
+    pub(super) fn by(key: &QueryKey) -> Awaited {
+        Awaited { source: key.right, is_next: key.kind == OperatorKind::Next }
+    }
+}
+
+/// The `NEXT` and absence queries that read a source.
+#[derive(Debug)]
+pub struct TimedReaders {
+    /// Those that have it left of their operator.
+    pub(super) shapes: BTreeMap<Awaited, Vec<Shape>>,
+    /// The different sets of operands that are a key of its tuples: right of an operator, and left of one.
+    pub(super) keys: [BTreeSet<Vec<OperandId>>; 2],
+    /// The longest window.
+    pub longest: i64,
+}
+
+impl TimedReaders {
+    pub(in crate::join) fn new(population: &Population, source: SourceId) -> TimedReaders {
+        let mut readers = TimedReaders { shapes: BTreeMap::new(), keys: Default::default(), longest: 0 };
+        let mut numbers: HashMap<_, usize, FixedState> = HashMap::default();
+        let mut groups: Vec<Vec<(Member, u64)>> = Vec::new();
+        for id in population.parts().sources[source].timed.iter().copied() {
+            let query = &population.queries()[id];
+            let key = &query.key;
+            readers.longest = readers.longest.max(key.window);
+            let dimensions: Vec<Dimension> = key.bounds.iter().map(|bound| bound.dimension).collect();
+            let form = key.condition.as_ref().map(|condition| &condition.form);
+            let shape = (key.left, Awaited::by(key), &key.edges, &key.outputs, dimensions, form);
+            let number = *numbers.entry(shape).or_insert_with(|| {
+                for (is_left, _) in
+                    [(false, Some(key.right)), (true, key.left)].iter().filter(|of| of.1 == Some(source))
+                {
+                    readers.keys[usize::from(*is_left)].insert(key_operands(population, key, *is_left));
+                }
+                groups.push(Vec::new());
+                groups.len() - 1
+            });
+            if key.left == Some(source) {
+                let all = query.subscriptions.iter().map(|number| population.subscriptions()[*number].since);
+                let versions: BTreeSet<u64> = all.collect();
+                groups[number].extend(versions.into_iter().map(|since| (Member { query: id, is_link: false }, since)));
+                groups[number].extend(query.found.map(|_| (Member { query: id, is_link: true }, query.since)));
+            }
+        }
+        for members in groups.iter().filter(|members| !members.is_empty()) {
+            let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
+            readers.shapes.entry(awaited).or_default().push(Shape::new(population, members));
+        }
+        readers
+    }
+}

@@ -1,0 +1,233 @@
+//! The watches of a state, their timers, and the tuples that they keep from expiring.
+
+use super::packed::{Flat, Packed};
+use super::shapes::{Awaited, Member};
+use crate::join::node_choice::Given;
+use crate::join::parts::SourceId;
+use crate::join::slab::Slab;
+use crate::join::state::State;
+use crate::join::timers::{TIMER_BYTES, Task, Timer};
+use crate::join::tuple::DocumentId;
+use crate::join::values::TupleId;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
+use std::collections::BTreeSet;
+
+pub(super) type WatchId = u32;
+
+/// The due time of a `NEXT` watch that has no pair to report.
+pub(super) const IDLE: i64 = i64::MAX;
+
+/// What the entries of a watch take in the tables, unless its tuple is packed.
+const ENTRY_BYTES: usize = 48;
+/// What a new watch takes, with its timer.
+pub(super) const WATCH_BYTES: usize = size_of::<Watch>() + ENTRY_BYTES + TIMER_BYTES;
+
+/// A right tuple that settles some query of a watch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Partner {
+    pub(super) tuple: TupleId,
+    /// Whether it is in `NEXT` pairs that have not been reported.
+    pub(super) is_waiting: bool,
+}
+
+/// A left tuple that waits for partners.
+#[derive(Debug)]
+pub(super) struct Watch {
+    /// The left tuple, unless that is packed.
+    pub(super) left: TupleId,
+    /// The left tuple if it is packed, and else empty.
+    pub(super) packed: Box<[u8]>,
+    pub(super) awaited: Awaited,
+    /// Orders its timer among those of one due time.
+    pub(super) tie: u32,
+    /// When the next absence or pair is due. All earlier windows of an absence have fired, or have a partner.
+    pub(super) due: i64,
+    /// A right tuple with a later timestamp changes nothing.
+    pub(super) end: i64,
+    pub(super) partners: Box<[Partner]>,
+}
+
+impl Watch {
+    /// A watch that has yet to get its left tuple.
+    pub(super) fn new(awaited: Awaited, tie: u32, due: i64, end: i64) -> Watch {
+        Watch { left: TupleId::MAX, packed: Box::default(), awaited, tie, due, end, partners: Box::default() }
+    }
+
+    fn timer(&self, id: WatchId) -> Option<Timer> {
+        let task = if self.awaited.is_next { Task::Next(id) } else { Task::Absence(id) };
+        (self.due != IDLE).then(|| Timer::new(self.due, task, self.tie))
+    }
+}
+
+/// Why a tuple is kept for watches.
+#[derive(Clone, Copy, Debug, Default)]
+struct Pin {
+    watches: u32,
+    /// The latest watch that has the tuple as its left one.
+    own: WatchId,
+    /// Whether nothing else needs the tuple.
+    is_outlived: bool,
+}
+
+/// The watches.
+#[derive(Debug, Default)]
+pub struct Watches {
+    pub(super) all: Slab<Watch>,
+    ids: HashMap<(TupleId, Awaited), WatchId, FixedState>,
+    pub(super) packed: Packed,
+    /// The idle watches by their ends.
+    idle: BTreeSet<(i64, WatchId)>,
+    pins: HashMap<TupleId, Pin, FixedState>,
+    /// Pins that [`State::release_unpinned`] takes from their tuples.
+    pub(in crate::join) unpinned: Vec<TupleId>,
+    partners: usize,
+    /// What has been reported of the queries that several tuples may report the same of, and since which version.
+    pub(super) reported: HashMap<(Member, SmallVec<[DocumentId; 2]>, Given), u64, FixedState>,
+}
+
+impl Watches {
+    pub(super) fn find(&self, left: TupleId, awaited: Awaited) -> Option<WatchId> {
+        self.ids.get(&(left, awaited)).copied()
+    }
+
+    /// Gives a watch its left tuple.
+    pub(super) fn attach(&mut self, id: WatchId, left: TupleId) {
+        self.all[id].left = left;
+        self.ids.insert((left, self.all[id].awaited), id);
+        self.pin(left).own = id;
+    }
+
+    /// Takes its left tuple from a watch that alone needs it.
+    pub(super) fn detach(&mut self, id: WatchId) {
+        let left = std::mem::replace(&mut self.all[id].left, TupleId::MAX);
+        self.ids.remove(&(left, self.all[id].awaited));
+        self.pins.remove(&left);
+    }
+
+    /// Whether a watch needs a tuple.
+    pub(in crate::join) fn is_pinned(&self, tuple: TupleId) -> bool {
+        !self.pins.is_empty() && self.pins.contains_key(&tuple)
+    }
+
+    /// Notes that only watches need a tuple. [`State::release_unpinned`] looks at it again.
+    pub(in crate::join) fn hold_outlived(&mut self, tuple: TupleId) {
+        self.pin(tuple).is_outlived = true;
+        self.unpinned.push(tuple);
+    }
+
+    /// How many left tuples are packed.
+    pub(in crate::join) fn packed_count(&self) -> usize {
+        self.packed.count
+    }
+
+    /// Whether only watches need a tuple.
+    pub(in crate::join) fn is_outlived(&self, tuple: TupleId) -> bool {
+        self.pins.get(&tuple).is_some_and(|pin| pin.is_outlived)
+    }
+
+    /// Forgets what has been reported. The tuples that may report the same have timers that tie.
+    pub(in crate::join) fn forget_reported(&mut self) {
+        if !self.reported.is_empty() {
+            self.reported.clear();
+            self.reported.shrink_to(16);
+        }
+    }
+
+    pub(in crate::join) fn memory_bytes(&self) -> usize {
+        let own = self.all.count() * size_of::<Watch>() + self.idle.len() * TIMER_BYTES + self.packed.memory_bytes();
+        own + self.ids.len() * ENTRY_BYTES + self.partners * (size_of::<Partner>() + size_of::<(TupleId, Pin)>())
+    }
+
+    fn pin(&mut self, tuple: TupleId) -> &mut Pin {
+        let pin = self.pins.entry(tuple).or_default();
+        pin.watches += 1;
+        pin
+    }
+}
+
+impl State {
+    pub(super) fn add_watch(&mut self, watch: Watch) -> WatchId {
+        let id = self.watches.all.insert(watch);
+        self.list(id);
+        id
+    }
+
+    pub(super) fn remove_watch(&mut self, id: WatchId) {
+        self.set_partners(id, &[]);
+        self.unlist(id);
+        let Some(watch) = self.watches.all.remove(id) else { return };
+        if watch.packed.is_empty() {
+            self.watches.ids.remove(&(watch.left, watch.awaited));
+            self.watches.unpinned.push(watch.left);
+        } else {
+            self.watches.packed.remove(id, &watch.packed);
+            self.counters.expired += 1;
+        }
+    }
+
+    pub(super) fn set_partners(&mut self, id: WatchId, partners: &[Partner]) {
+        let watches = &mut self.watches;
+        partners.iter().for_each(|partner| _ = watches.pin(partner.tuple));
+        let before = std::mem::replace(&mut watches.all[id].partners, partners.into());
+        watches.unpinned.extend(before.iter().map(|partner| partner.tuple));
+        watches.partners = watches.partners + partners.len() - before.len();
+    }
+
+    pub(super) fn set_times(&mut self, id: WatchId, due: i64, end: i64) {
+        self.unlist(id);
+        let watch = &mut self.watches.all[id];
+        (watch.due, watch.end) = (due, end);
+        self.list(id);
+    }
+
+    fn list(&mut self, id: WatchId) {
+        let watch = &self.watches.all[id];
+        match watch.timer(id) {
+            Some(timer) => self.timers.insert(timer),
+            None => _ = self.watches.idle.insert((watch.end, id)),
+        }
+    }
+
+    fn unlist(&mut self, id: WatchId) {
+        let watch = &self.watches.all[id];
+        match watch.timer(id) {
+            Some(timer) => self.timers.remove(timer),
+            None => _ = self.watches.idle.remove(&(watch.end, id)),
+        }
+    }
+
+    /// Removes the idle watches that only a late document could concern.
+    pub(in crate::join) fn end_watches(&mut self, watermark: i64) {
+        while let Some((_, id)) = self.watches.idle.first().copied().filter(|(end, _)| *end < watermark) {
+            self.remove_watch(id);
+        }
+        self.release_unpinned();
+    }
+
+    /// Lets go of the tuples that nothing needs any more, and packs those that only wait.
+    pub(in crate::join) fn release_unpinned(&mut self) {
+        while let Some(tuple) = self.watches.unpinned.pop() {
+            let Some(pin) = self.watches.pins.get_mut(&tuple) else { continue };
+            pin.watches -= 1;
+            let Pin { watches, own, is_outlived } = *pin;
+            if watches == 0 {
+                self.watches.pins.remove(&tuple);
+            }
+            if is_outlived && watches == 0 {
+                self.counters.expired += 1;
+                self.expire(tuple);
+            } else if is_outlived && watches == 1 && self.watches.all.get(own).is_some_and(|own| own.left == tuple) {
+                self.pack(own);
+            }
+        }
+    }
+
+    /// The left and the right source of a watch.
+    pub(in crate::join) fn watched_sources(&self, id: u32) -> [SourceId; 2] {
+        let watch = &self.watches.all[id];
+        let left = self.tuples.get(watch.left).map_or_else(|| Flat::source_of(&watch.packed), |left| left.source);
+        [left, watch.awaited.source]
+    }
+}
