@@ -17,8 +17,11 @@ WITHIN_BUDGET = {
 }  # fmt: skip
 
 
+# Each case spends a whole budget in a process of its own, so `make test` runs every fourth.
 @pytest.mark.slow
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[pytest.mark.soak] if number % 4 else []) for number, name in enumerate(CASES)]
+)
 def test_a_document_costs_at_most_its_budget(name: str) -> None:
     cost = measure(name)
     assert (cost.undecided == 0) == (name in WITHIN_BUDGET)

@@ -21,7 +21,7 @@ class Profile:
 
 PROFILES = {
     "quick": Profile(pairs=20_000, populations=15, seconds=5),
-    "ci": Profile(pairs=60_000, populations=60, seconds=5),
+    "ci": Profile(pairs=30_000, populations=30, seconds=5),
     "long": Profile(pairs=10_000_000, populations=5_000, seconds=60),
 }
 PROFILE = PROFILES.get(settings.get_current_profile_name(), PROFILES["quick"])
@@ -43,5 +43,5 @@ def rounds(quick: int, soak: int) -> pytest.MarkDecorator:
 
 
 def shortened(count: int) -> pytest.MarkDecorator:
-    """`rounds` for a long run whose `count` follows the profile: a third in `make test`, and all in `make soak`."""
-    return rounds(count // 3 if PROFILE is PROFILES["ci"] else count, count)
+    """`rounds` for a long run whose `count` follows the profile: `make test` runs a third of what `make soak` does."""
+    return rounds(2 * count // 3, 2 * count) if PROFILE is PROFILES["ci"] else rounds(count, count)

@@ -42,7 +42,7 @@ def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
 
 
 @pytest.mark.parametrize(
-    "kills", [10, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])], ids=["ten", "hundred"]
+    "kills", [4, pytest.param(100, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])], ids=["four", "hundred"]
 )
 @pytest.mark.slow
 @pytest.mark.parametrize("store_url", ["sqlite", "postgresql"], indirect=True)

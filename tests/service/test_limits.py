@@ -121,6 +121,7 @@ def test_many_at_once(capped: Process, names: list[str]) -> None:
     ] == []
 
 
+@pytest.mark.soak
 def test_many_readers_of_a_large_document(capped: Process) -> None:
     chunks = [b"<a>", *50 * [MIB, b"<b/>"], b"</a>"]
     number = send(capped, POST, {}, chunks)[1]["number"]

@@ -97,6 +97,9 @@ for call in calls:
 """
 
 
+CLIENTS = ["pyspark-client", pytest.param("pyspark", marks=pytest.mark.soak)]
+
+
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
     with spark_connect.running(tmp_path_factory.mktemp("connect")) as address:
@@ -138,7 +141,7 @@ def test_the_index_travels_to_separate_executors(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("client", ["pyspark-client", "pyspark"])
+@pytest.mark.parametrize("client", CLIENTS)
 def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
     said = answers(python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", PROGRAM, "connect"))
     assert said["has_jvm"] == (client == "pyspark")
@@ -148,7 +151,7 @@ def test_the_index_travels_with_a_connect_session(tmp_path, server, client):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("client", ["pyspark-client", "pyspark"])
+@pytest.mark.parametrize("client", CLIENTS)
 def test_what_connect_cannot_do_is_a_settings_error(tmp_path, server, client):
     done = python(tmp_path, client_variables(client) | {"SPARK_REMOTE": server}, "-c", CLASSIC_ONLY)
     assert done.returncode == 0, done.stderr[-3000:]

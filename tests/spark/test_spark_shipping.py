@@ -32,8 +32,8 @@ def _copies(folder: Path, executors: int, changes: int, *settings: str) -> list[
     return [{owner: size / report["index_bytes"] for owner, size in batch.items()} for batch in report["batches"]]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("encrypted", ["false", pytest.param("true", marks=pytest.mark.soak)])
+@pytest.mark.soak
+@pytest.mark.parametrize("encrypted", ["false", "true"])
 def test_indexes_are_freed_and_a_new_executor_fetches_only_what_it_needs(tmp_path, encrypted):
     batches = _copies(tmp_path, 1, 6, "retired=1", f"spark.io.encryption.enabled={encrypted}")
     # Each batch ships two indexes: the column's and the slot's. The driver also has a link to each.

@@ -46,13 +46,13 @@ def grown(population: Path, copy: str, repository: Path) -> int:
     return int(said["grown"])
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_sqlite_needs_a_quarter_of_the_population(population: Path, repository: Path) -> None:
     """Loading and matching read it in parts."""
     assert grown(population, "", repository) < population.stat().st_size / 4
 
 
-@pytest.mark.slow
+@pytest.mark.soak
 def test_duckdb_keeps_to_its_limit(population: Path, tmp_path: Path, repository: Path) -> None:
     """A copy that is four times larger than the memory that DuckDB may use is loaded and matched."""
     copy = tmp_path / "copy.duckdb"

@@ -56,6 +56,7 @@ def test_the_median_is_in_milliseconds_for_each_item(monkeypatch: pytest.MonkeyP
     assert median_ms(lambda: None, 3, per=4) == 500
 
 
+@pytest.mark.soak
 def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
     sizes = transformations.Sizes(
         documents=5,
@@ -85,6 +86,7 @@ def test_transformations_in_tiny_sizes(tmp_path: Path) -> None:
     assert "that FWR is slower than shared" in page
 
 
+@pytest.mark.soak
 def test_endpoints_in_tiny_sizes(tmp_path: Path) -> None:
     figures = asyncio.run(endpoints.measure(tmp_path, [sys.executable], customers=5, rounds=1, seconds=0.005))
     assert {"/metrics", "overview page", "new key", "publish and deliver to all"} < {each.name for each in figures}
