@@ -36,10 +36,12 @@ fn head(text: &[u8]) -> u64 {
     }
 }
 
-/// The bytes of the gram of a constant with so many bytes: a power of two, up to `widest`.
+/// The bytes of the gram of a constant with so many bytes: three or a power of two, up to `widest`.
+///
+/// Nearly every two letters of a text begin some word of three letters, so those words have a width of their own.
 #[inline]
 fn width_of(length: usize, widest: usize) -> usize {
-    1 << length.min(widest).ilog2()
+    if length == 3 { length } else { 1 << length.min(widest).ilog2() }
 }
 
 /// The bucket of a gram, and its two bits in the bucket's word of the filter.
@@ -51,6 +53,7 @@ fn place(gram: &[u8], buckets: usize) -> (usize, u64) {
             (whole >> u32::BITS) as u32
         }
         [a, b, c, d] => u32::from_le_bytes([a, b, c, d]),
+        [a, b, c] => u32::from(u16::from_le_bytes([a, b])) | u32::from(c) << 16,
         [a, b] => u32::from(u16::from_le_bytes([a, b])),
         _ => u32::from(gram[0]),
     };
@@ -62,8 +65,9 @@ fn place(gram: &[u8], buckets: usize) -> (usize, u64) {
 #[derive(Debug)]
 #[repr(C)]
 pub(super) struct Grams {
-    /// The sum of the widths that grams have.
-    widths: usize,
+    /// A bit for each width that grams have.
+    widths: u32,
+    widest: u32,
     /// A word for each bucket.
     filter: Box<[u64]>,
     /// Where the entries of each bucket start, one more at the end.
@@ -82,7 +86,7 @@ impl Grams {
             let text = strings.bytes_of(*constant);
             if !text.is_empty() {
                 let (bucket, bits) = place(&text[..width_of(text.len(), widest)], buckets);
-                widths |= width_of(text.len(), widest);
+                widths |= 1 << width_of(text.len(), widest);
                 filter[bucket] |= bits;
                 starts[bucket + 1] += 1;
                 sorted.push((bucket, head(text), text, *constant));
@@ -101,7 +105,7 @@ impl Grams {
             }
             entries.push(Entry { head: *head, length: text.len() as u32, constant: *constant, shorter });
         }
-        Grams { widths, filter: filter.into(), starts: starts.into(), entries: entries.into() }
+        Grams { widths, widest: widest as u32, filter: filter.into(), starts: starts.into(), entries: entries.into() }
     }
 
     /// Bytes in use.
@@ -114,13 +118,14 @@ impl Grams {
     pub(super) fn prefixes(&self, text: &[u8], strings: Strings<'_>, found: &mut impl FnMut(u32)) {
         self.prefixes_of::<1>(text, strings, found);
         self.prefixes_of::<2>(text, strings, found);
+        self.prefixes_of::<3>(text, strings, found);
         self.prefixes_of::<4>(text, strings, found);
         self.prefixes_of::<8>(text, strings, found);
     }
 
     #[inline(always)]
     fn prefixes_of<const WIDTH: usize>(&self, text: &[u8], strings: Strings<'_>, found: &mut impl FnMut(u32)) {
-        if self.widths & WIDTH != 0
+        if self.widths & (1 << WIDTH) != 0
             && let Some(gram) = text.first_chunk::<WIDTH>()
         {
             let (bucket, bits) = place(gram, self.filter.len());
@@ -142,6 +147,7 @@ impl Grams {
     ) -> Option<()> {
         self.occurrences_of::<1>(text, strings, &mut steps, found)?;
         self.occurrences_of::<2>(text, strings, &mut steps, found)?;
+        self.occurrences_of::<3>(text, strings, &mut steps, found)?;
         self.occurrences_of::<4>(text, strings, &mut steps, found)?;
         self.occurrences_of::<8>(text, strings, &mut steps, found)
     }
@@ -155,7 +161,7 @@ impl Grams {
         found: &mut impl FnMut(u32, bool),
     ) -> Option<()> {
         let filter = &*self.filter;
-        if self.widths & WIDTH == 0 || filter.is_empty() {
+        if self.widths & (1 << WIDTH) == 0 || filter.is_empty() {
             return Some(());
         }
         for (at, gram) in text.windows(WIDTH).enumerate() {
@@ -196,7 +202,7 @@ impl Grams {
         while let Some(entry) = self.entries.get(next as usize) {
             let beyond = 8 * HEAD.saturating_sub(entry.length as usize);
             if (entry.head ^ own) >> beyond == 0
-                && width_of(entry.length as usize, self.widths) == width
+                && width_of(entry.length as usize, self.widest as usize) == width
                 && (is_whole(entry) || text.starts_with(bytes(entry)))
             {
                 found(entry.constant);

@@ -112,12 +112,20 @@ impl Texts {
         Texts { numbers: Some(numbers), is_clustered, dictionary: OnceLock::new() }
     }
 
+    /// The string of a row.
+    pub fn get<'a>(&'a self, constants: &Constants<'a>, row: usize) -> &'a str {
+        let Some(numbers) = &self.numbers else {
+            let dictionary = self.dictionary(constants);
+            return dictionary.strings().get(dictionary.codes.values(constants).get(row).as_number() as u32);
+        };
+        constants.strings.get(numbers.values(constants).get(row).as_string().expect("string slots hold strings"))
+    }
+
     /// The dictionary, which is built on first use.
     pub fn dictionary(&self, constants: &Constants<'_>) -> &Dictionary {
         self.dictionary.get_or_init(|| {
-            let numbers = self.numbers.as_ref().expect("derived strings have their dictionary").values(constants);
-            let text = |row| constants.strings.get(numbers.get(row).as_string().expect("string slots hold strings"));
-            Dictionary::new(constants, &(0..constants.rows).map(text).collect::<Vec<_>>())
+            assert!(self.numbers.is_some(), "derived strings have their dictionary");
+            Dictionary::new(constants, &(0..constants.rows).map(|row| self.get(constants, row)).collect::<Vec<_>>())
         })
     }
 }
@@ -164,7 +172,7 @@ impl Table {
 
     /// Whether evaluating it needs the dictionary of a column.
     pub fn needs_dictionary(&self) -> bool {
-        self.shape.text_uses.iter().any(|(_, text_use)| *text_use != TextUse::Equated)
+        self.shape.text_uses.iter().any(|(_, text_use)| *text_use == TextUse::Ordered)
     }
 
     /// The values by which rows should be arranged, so that zones tell much about the expression.

@@ -20,9 +20,8 @@ use std::ops::Range;
 
 /// Fewer candidates of a plain signature are verified faster than their formula is made.
 const MIN_PLAIN_CANDIDATES: usize = 2 * MIN_TABLE_ROWS;
-/// So many candidates are worth a dictionary, if the formula needs one; and so many, if it could do without.
-const MIN_SEARCHED_CANDIDATES: usize = 64;
-const MIN_LOOKED_UP_CANDIDATES: usize = 1024;
+/// So many candidates are worth a dictionary, if the formula needs one.
+const MIN_ORDERED_CANDIDATES: usize = 64;
 /// Buffers that have grown larger are not kept for the next signature.
 const MAX_KEPT_BYTES: usize = 4 << 20;
 
@@ -54,16 +53,16 @@ impl Columns {
         let count: usize = rows.clone().map(|rows| rows.len()).sum();
         let least = if signature.plain { MIN_PLAIN_CANDIDATES } else { MIN_TABLE_ROWS };
         let Some(table) = (count >= least).then(|| view.table(signature)).flatten() else { return false };
-        if count < table.variants.len() * least || table.needs_dictionary() && count < MIN_SEARCHED_CANDIDATES {
+        if count < table.variants.len() * least || table.needs_dictionary() && count < MIN_ORDERED_CANDIDATES {
             return false;
         }
         // The rows may spend together what each may spend alone, but have to leave others their turns.
         let limit = budget.allowance().saturating_mul(count as u64).min(budget.left() / 2);
-        let (constants, is_large) = (view.table_constants(signature), count >= MIN_LOOKED_UP_CANDIDATES);
-        let (root, cost) = Specialiser::new(&mut self.formula, (table, &constants), evaluator, limit, is_large).run();
-        let first = signature.rows.start;
+        let (constants, first) = (view.table_constants(signature), signature.rows.start);
         self.candidates.clear();
         self.candidates.extend(rows.map(|rows| rows.start - first..rows.end - first));
+        let candidates = (&self.candidates[..], count);
+        let (root, cost) = Specialiser::new(&mut self.formula, (table, &constants), candidates, evaluator, limit).run();
         let scan = Scan {
             formula: &self.formula,
             table,

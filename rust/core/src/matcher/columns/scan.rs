@@ -8,7 +8,9 @@ use super::formula::{ALWAYS, Condition, Formula, NEVER, OPAQUE, Operation, Sourc
 use super::lanes::{self, Intervals, Lanes, Mask, Truth};
 use crate::index::table::{Column, Constants, Series, Table};
 use crate::index::{Comparand, Comparands, ZONE_ROWS};
+use crate::matcher::bits::numbers;
 use crate::xpath::ast::{ArithmeticOp, CompareOp};
+use std::hint::black_box;
 use std::ops::Range;
 
 /// The work of a scan is counted in steps, of which so many cost what a unit of the budget does.
@@ -17,6 +19,10 @@ const STEPS_OF_A_UNIT: u64 = 8;
 const BLOCK_STEPS: u64 = 8;
 /// Zones are not worth evaluating for fewer lanes.
 const MIN_ZONED_LANES: u32 = 2;
+/// The columns of fewer rows stay in the processor's caches.
+const MIN_TOUCHED_ROWS: usize = 16_384;
+/// The columns of so many tests of a formula are read ahead.
+const MAX_TOUCHED_TESTS: usize = 12;
 
 /// What a visit of a block has found out about a condition.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,6 +103,13 @@ fn shift(level: usize) -> usize {
     level * ZONE_ROWS.ilog2() as usize
 }
 
+/// Combines a value of each cache line of the block that `values` begin with.
+#[inline]
+fn lines<T: Copy>(values: &[T], bits: impl Fn(T) -> u32) -> u32 {
+    let last = values.len().min(ZONE_ROWS) - 1;
+    (0..=ZONE_ROWS * size_of::<T>() / 64).fold(0, |sum, line| sum ^ bits(values[last.min(line * 64 / size_of::<T>())]))
+}
+
 impl<'a> Scan<'_, 'a> {
     /// Judges candidates, which ascend and do not overlap; gives the cost in units of the budget.
     pub(super) fn run(mut self, root: Condition, candidates: &[Range<u32>]) -> u64 {
@@ -132,9 +145,16 @@ impl<'a> Scan<'_, 'a> {
         let visit = Visit { number: self.scratch.visits, level, first_lane, wanted, above };
         let is_evaluated = level == 0 || level <= self.constants.levels() && wanted.count_ones() >= MIN_ZONED_LANES;
         let unknown = Truth { sure: 0, possible: Mask::MAX };
+        let is_touched = level == 1 && is_evaluated && self.constants.rows >= MIN_TOUCHED_ROWS;
+        if is_touched {
+            self.touch_zones(first_lane);
+        }
         let truth = if is_evaluated { self.truth(root, &visit) } else { unknown };
         let is_spent = self.steps_left == 0;
         let truth = if is_spent { unknown } else { truth };
+        if is_touched && !is_spent {
+            self.touch_rows(first_lane, wanted & truth.open());
+        }
         let (mut left, mut candidates) = (wanted & truth.possible, candidates);
         while left != 0 {
             let lane = left.trailing_zeros();
@@ -155,6 +175,41 @@ impl<'a> Scan<'_, 'a> {
                 self.descend(root, level - 1, first, within, if is_evaluated { Some(own) } else { above });
             }
         }
+    }
+
+    /// The columns of numbers that the formula compares directly, up to a few.
+    fn compared(&self) -> impl Iterator<Item = &'a Series> {
+        let series = |test: &Test| match test {
+            Test::Compare(_, Term::Column(source), _) => match &self.table.columns[source.column as usize] {
+                Column::Numbers(series, _) => Some(series),
+                Column::Texts(_) => None,
+            },
+            _ => None,
+        };
+        self.formula.tests.iter().take(MAX_TOUCHED_TESTS).filter_map(series)
+    }
+
+    /// Reads a little of each cache line of a block's zones, so that the processor waits for all of them at once.
+    fn touch_zones(&self, first_lane: usize) {
+        let mut sum = 0;
+        for zones in self.compared().map(|series| series.zones(self.constants, 1)) {
+            sum ^= lines(&zones.lows[first_lane..], f32::to_bits) ^ lines(&zones.highs[first_lane..], f32::to_bits);
+        }
+        black_box(sum);
+    }
+
+    /// The same for the rows below some lanes of a block of level 1.
+    fn touch_rows(&self, first_lane: usize, lanes: Mask) {
+        let mut sum = 0;
+        for values in self.compared().map(|series| series.values(self.constants)) {
+            for first in numbers(lanes.into()).map(|lane| (first_lane + lane as usize) * ZONE_ROWS) {
+                sum ^= match values {
+                    Comparands::Whole(values) => lines(&values[first..], |one| bytemuck::cast::<_, u64>(one) as u32),
+                    Comparands::Halves(values) => lines(&values[first..], bytemuck::cast),
+                };
+            }
+        }
+        black_box(sum);
     }
 
     #[inline]

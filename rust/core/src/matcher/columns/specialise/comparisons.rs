@@ -5,13 +5,18 @@ use super::numbers::Number;
 use super::values::{Operand, Values};
 use super::{Context, Specialised, Specialiser, Stop, lenient};
 use crate::index::ZONE_ROWS;
-use crate::index::table::{Column, Dictionary, Measure, Part, Texts};
-use crate::library::{self, Atomic, AtomicType, compare};
+use crate::index::table::{Column, Dictionary, Measure, Mode, Part, Texts};
+use crate::library::{self, Atomic, AtomicType, Item, compare};
 use crate::xpath::ast::{CompareOp, Function, Type};
+use crate::xpath::evaluate::number::to_number;
 use memchr::memmem::Finder;
+use smallvec::SmallVec;
 
 /// A string of more rows is found by the zones of its code, and not by a list of its rows.
 const MAX_LISTED_ROWS: usize = 4 * ZONE_ROWS;
+/// So many candidates are worth a dictionary: to search for their strings, and to find the equal ones.
+const MIN_SEARCHED_CANDIDATES: usize = 256;
+const MIN_LOOKED_UP_CANDIDATES: usize = 1024;
 
 fn is_equality(op: CompareOp) -> bool {
     matches!(op, CompareOp::Equal | CompareOp::NotEqual)
@@ -34,6 +39,9 @@ impl<'d> Specialiser<'_, 'd> {
             return self.any_pair(op, &a, &b, wanted);
         }
         let (op, a, b) = if has_nodes && kinds[0] != Type::NodeSet { (op.mirrored(), b, a) } else { (op, a, b) };
+        if let Some(held) = self.nodes_against_column(op, a, b, context, wanted)? {
+            return Ok(held);
+        }
         let mut a = self.values(a, context)?;
         if has_nodes && a.items.is_empty() {
             return Ok(self.formula.unless((!wanted).into(), a.fails));
@@ -49,6 +57,37 @@ impl<'d> Specialiser<'_, 'd> {
             self.convert_to_numbers(&mut b)?;
         }
         self.any_pair(op, &a, &b, wanted)
+    }
+
+    /// The same for the commonest operands, a path of steps and a column, without making their values; none for others.
+    fn nodes_against_column(
+        &mut self,
+        op: CompareOp,
+        path: &Part,
+        constant: &Part,
+        context: &Context<'d>,
+        wanted: bool,
+    ) -> Specialised<Option<Condition>> {
+        let (Mode::Steps, Mode::Column(column)) = (path.mode, constant.mode) else { return Ok(None) };
+        let is_text = match self.table.columns[column as usize] {
+            Column::Numbers(_, Measure::Double) => false,
+            Column::Texts(_) if is_equality(op) => true,
+            _ => return Ok(None),
+        };
+        let Some(nodes) = self.nodes_of_steps(path, context)? else { return Ok(None) };
+        let mut conditions = Conditions::new();
+        for node in &nodes {
+            let value = self.atom(&Item::Node(*node))?;
+            let text = value.as_text().ok_or(Stop::Opaque)?;
+            let held = if is_text {
+                self.compare_text(op, column, text)?
+            } else {
+                let numbers = Term::Column(Source { column, is_coded: false });
+                self.formula.compare(op, Term::Known(to_number(text)), numbers)
+            };
+            conditions.push(self.formula.is(wanted, held));
+        }
+        Ok(Some(self.formula.junction(wanted, conditions)))
     }
 
     /// Where a general comparison is as wanted.
@@ -166,7 +205,9 @@ impl<'d> Specialiser<'_, 'd> {
             let op = if is_less { CompareOp::Less } else { CompareOp::GreaterEqual };
             return Ok(self.formula.compare(op, codes, Term::Known(before.into())));
         }
-        let is_equal = if texts.numbers.is_some() && (texts.is_clustered || !self.prefers_dictionaries) {
+        let is_equal = if texts.numbers.is_some()
+            && (texts.is_clustered || self.candidates.1 < MIN_LOOKED_UP_CANDIDATES)
+        {
             let numbers = Term::Column(Source { column, is_coded: false });
             let number = self.constants.strings.find(text);
             number.map_or(NEVER, |number| self.formula.compare(CompareOp::Equal, numbers, Term::Known(number.into())))
@@ -199,6 +240,9 @@ impl<'d> Specialiser<'_, 'd> {
         is_subject: bool,
         text: &str,
     ) -> Specialised<Condition> {
+        if self.candidates.1 < MIN_SEARCHED_CANDIDATES {
+            return self.search_each(function, column, is_subject, text);
+        }
         let dictionary = self.texts(column)?.dictionary(self.constants);
         let (mut codes, part) = (Vec::new(), text.as_bytes());
         let read = match (function, is_subject) {
@@ -225,5 +269,22 @@ impl<'d> Specialiser<'_, 'd> {
         };
         self.charge_text(read)?;
         self.one_of_codes(column, dictionary, &codes)
+    }
+
+    /// The same by one search for each candidate.
+    fn search_each(&mut self, function: Function, column: u32, is_subject: bool, text: &str) -> Specialised<Condition> {
+        let (texts, mut found) = (self.texts(column)?, SmallVec::<[u32; 64]>::new());
+        for row in self.candidates.0.iter().cloned().flatten() {
+            let own = texts.get(self.constants, row as usize);
+            let (subject, part) = if is_subject { (own, text) } else { (text, own) };
+            self.charge_text(if function == Function::Contains { subject.len() / 4 } else { 0 })?;
+            let holds = match function {
+                Function::Contains => subject.contains(part),
+                Function::StartsWith => subject.starts_with(part),
+                _ => subject.ends_with(part),
+            };
+            found.extend(holds.then_some(row));
+        }
+        Ok(self.formula.one_of_rows(found))
     }
 }

@@ -20,6 +20,7 @@ use crate::library::{self, Atomic, Environment, Failure, Item, Meter, Outcome, S
 use crate::xpath::ast::{Binder, CompareOp, ConstantRef, Expr, Function, Query, Type};
 use crate::xpath::evaluate::{EvaluateError, Evaluator, Focus};
 use smallvec::SmallVec;
+use std::ops::Range;
 use values::{Operand, Values};
 
 /// What specialising one part costs, in units of the budget.
@@ -81,8 +82,8 @@ pub(super) struct Specialiser<'s, 'd> {
     document: &'d Document,
     evaluator: &'s mut Evaluator<'d>,
     meter: Meter,
-    /// Whether there are enough candidates to look strings up in dictionaries, although columns could be scanned.
-    prefers_dictionaries: bool,
+    /// The rows for which the formula has to be right, and their number.
+    candidates: (&'s [Range<u32>], usize),
     /// The constants of the first row of the current variant, for uniform parts.
     row: SmallVec<[ConstantRef<'d>; 8]>,
     /// The variables in scope whose values differ between rows, innermost last. The evaluator has the others.
@@ -95,9 +96,9 @@ impl<'s, 'd> Specialiser<'s, 'd> {
     pub(super) fn new(
         formula: &'s mut Formula,
         (table, constants): (&'d Table, &'s Constants<'d>),
+        candidates: (&'s [Range<u32>], usize),
         evaluator: &'s mut Evaluator<'d>,
         cost_limit: u64,
-        prefers_dictionaries: bool,
     ) -> Self {
         formula.clear();
         Specialiser {
@@ -108,7 +109,7 @@ impl<'s, 'd> Specialiser<'s, 'd> {
             document: evaluator.document(),
             evaluator,
             meter: Meter::new(cost_limit),
-            prefers_dictionaries,
+            candidates,
             row: SmallVec::new(),
             variables: Vec::new(),
             errors: None,

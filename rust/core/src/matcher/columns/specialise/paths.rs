@@ -6,12 +6,15 @@ use super::{Context, Specialised, Specialiser, Stop};
 use crate::document::NodeId;
 use crate::index::table::{Measure, Part};
 use crate::library::Item;
-use crate::xpath::ast::{Axis, CompareOp, PathStart, Step, StepId, Type};
+use crate::xpath::ast::{Axis, CompareOp, Expr, PathStart, Step, StepId, Type};
 use crate::xpath::axes::{Spent, Visits, passes, walk};
 use crate::xpath::evaluate::NodeRef;
+use smallvec::{SmallVec, smallvec};
 
 /// So many nodes are looked at for a unit of the budget.
 const VISITS_OF_A_UNIT: u64 = 4;
+
+type Nodes = SmallVec<[NodeId; 4]>;
 
 fn node_of(operand: &Operand<'_>) -> Specialised<NodeId> {
     if let Operand::Known(Item::Node(node)) = operand { Ok(*node) } else { Err(Stop::Opaque) }
@@ -45,12 +48,29 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(values)
     }
 
+    /// The nodes of a part whose mode is `Steps`, in document order; none if the context item is no node.
+    pub(super) fn nodes_of_steps(&mut self, part: &Part, context: &Context<'d>) -> Specialised<Option<Nodes>> {
+        let (mut nodes, first): (Nodes, _) = match (self.query.expr(part.expr), &context.item) {
+            (Expr::Path(PathStart::Root, first), _) => (smallvec![0], first),
+            (Expr::Path(PathStart::Context, first), Item::Node(node)) => (smallvec![*node], first),
+            _ => return Ok(None),
+        };
+        for step in self.query.steps(first) {
+            let mut found = Nodes::new();
+            for node in &nodes {
+                self.follow(*node, step, |id| found.push(id))?;
+            }
+            nodes = found;
+        }
+        Ok(Some(nodes))
+    }
+
     fn step(&mut self, from: &Items<'d>, step: Step, predicates: &[Part]) -> Specialised<Items<'d>> {
         let mut found = Items::new();
         if predicates.iter().any(|predicate| self.query.facts(predicate.expr).is_positional()) {
             for (has_node, node) in from {
                 let mut selected = Items::new();
-                self.follow(node_of(node)?, step, ALWAYS, &mut selected)?;
+                self.follow(node_of(node)?, step, |id| selected.push((ALWAYS, Operand::Known(Item::Node(id)))))?;
                 self.filter(&mut selected, predicates)?;
                 found.extend(selected.into_iter().map(|(held, node)| (self.formula.and(*has_node, held), node)));
             }
@@ -65,7 +85,7 @@ impl<'d> Specialiser<'_, 'd> {
             found.extend(nodes.iter().map(|node| (ALWAYS, Operand::Known(Item::Node(node.id())))));
         } else {
             for (has_node, node) in from {
-                self.follow(node_of(node)?, step, *has_node, &mut found)?;
+                self.follow(node_of(node)?, step, |id| found.push((*has_node, Operand::Known(Item::Node(id)))))?;
             }
             self.sort_nodes(&mut found)?;
         }
@@ -73,20 +93,21 @@ impl<'d> Specialiser<'_, 'd> {
         Ok(found)
     }
 
-    /// Appends the nodes that the axis and the test of a step lead to, in the order of the axis.
+    /// Gives `keep` the nodes that the axis and the test of a step lead to, in the order of the axis.
     #[inline]
-    fn follow(&mut self, node: NodeId, step: Step, condition: Condition, found: &mut Items<'d>) -> Specialised<()> {
-        let (document, symbols, before) = (self.document, self.evaluator.symbols(), found.len());
+    fn follow(&mut self, node: NodeId, step: Step, mut keep: impl FnMut(NodeId)) -> Specialised<()> {
+        let (document, symbols, mut kept) = (self.document, self.evaluator.symbols(), 0);
         let most = self.cost_left().saturating_mul(VISITS_OF_A_UNIT);
         let visits = Visits::new(most);
         let outcome = walk::<Spent>(document, node, step.axis, &visits, |id| {
             if passes(symbols, document.node(id), step.axis, step.test) {
-                found.push((condition, Operand::Known(Item::Node(id))));
+                keep(id);
+                kept += 1;
             }
             Ok(false)
         });
         // What is kept is paid for, so that the cost limit bounds memory.
-        self.charge(1 + (most - visits.left()) / VISITS_OF_A_UNIT + 4 * (found.len() - before) as u64)?;
+        self.charge(1 + (most - visits.left()) / VISITS_OF_A_UNIT + 4 * kept)?;
         outcome.map(drop).map_err(|_| Stop::Abandoned)
     }
 
