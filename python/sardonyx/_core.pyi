@@ -830,8 +830,12 @@ class Splitter:
     """Splits a large XML file into record documents, in flat memory.
 
     `record` is a pattern as for `read_documents`, or the offsets of the start tags. A batch holds about
-    `batch_bytes` bytes of documents. Raises when the structure around the records is broken, after the records before.
+    `batch_bytes` bytes of documents. Raises where nothing more can be read, after the records before.
     """
+
+    @property
+    def skipped(self) -> str | None:
+        """The first text or broken markup between the records that was skipped so far, with its line."""
 
     def __new__(
         cls,
@@ -845,5 +849,5 @@ class Splitter:
         """The next Arrow record batch.
 
         Columns: `record` (uint64, number from 0), `offset` and `end` (uint64, bytes), `payload` (binary; null for a
-        record that could not be cut out), `kind` and `message` (string; why not).
+        record that could not be cut out), and why not: `kind` and `message` (string), and its `line` (uint64).
         """

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import gzip
+import zlib
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import pyarrow as pa
@@ -21,8 +20,7 @@ def decompress(name: str, source: Stream) -> Iterator[bytes]:
     """The content of one or more concatenated streams of the format `name`; raises `DocumentError`."""
     with format_errors(name):
         if name == "gzip":
-            file: Any = SimpleNamespace(read=source.read_fully)  # gzip takes a short read for a bad header
-            yield from chunks(gzip.GzipFile(fileobj=file, mode="rb").read1)
+            yield from _concatenated(_GzipDecompressor, source)
         elif name == "zstd":
             yield from chunks(pa.CompressedInputStream(pa.PythonFile(source, mode="r"), "zstd").read)
         elif name == "bzip2":
@@ -37,11 +35,24 @@ def decompress(name: str, source: Stream) -> Iterator[bytes]:
             raise unreadable(f"{name} is not supported: unpack it first, or use gzip, bzip2, xz, zstd, zip or tar")
 
 
+class _GzipDecompressor:
+    """One gzip member, with the interface of `BZ2Decompressor`."""
+
+    def __init__(self) -> None:
+        self._zlib = zlib.decompressobj(zlib.MAX_WBITS + 16)
+        self.needs_input, self.eof, self.unused_data = True, False, b""
+
+    def decompress(self, data: bytes, max_length: int) -> bytes:
+        output = self._zlib.decompress(self._zlib.unconsumed_tail + data, max_length)
+        self.needs_input, self.eof, self.unused_data = len(output) < max_length, self._zlib.eof, self._zlib.unused_data
+        return output
+
+
 def _concatenated(start: Callable[[], Any], source: Stream) -> Iterator[bytes]:
-    # `BZ2File` and `LZMAFile` silently end at a later stream that is corrupt.
+    # `BZ2File` and `LZMAFile` silently end at a later stream that is corrupt, and `GzipFile` refuses a final line end.
     data = b""
     while data := data or source.read():
-        if not (data := data.lstrip(b"\0")):  # padding
+        if not (data := data.lstrip(b"\0\r\n\t ")):  # padding
             continue
         decompressor = start()
         yield decompressor.decompress(data, CHUNK_BYTES)

@@ -1,4 +1,4 @@
-"""Unpacking a file: compression and archives, recognised by content and nested in any order."""
+"""Unpacking a file: compression, archives and wrappers, recognised by content and nested in any order."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from sardonyx.errors import DocumentError, LimitError
 from sardonyx.inputs.archives import Entry, tar_entries, zip_entries
 from sardonyx.inputs.compression import decompress
 from sardonyx.inputs.streams import Budget, Stream, chunks, unreadable
+from sardonyx.inputs.wrappers import MIME, PDF, PKCS7, NoXmlError, mime_entries, pdf_entries, signed_content
 from sardonyx.settings import Limits
 
 __all__ = ["HEAD_BYTES", "Member", "container_format", "unpack"]
@@ -87,8 +88,18 @@ class _Unpacker:
             elif name in ("tar", "zip"):
                 entries = tar_entries(content, budget) if name == "tar" else self._zip(content, depth)
                 yield from self._archive(suffix, entries, depth + 1)
+            elif name in (MIME, PDF):
+                entries = (mime_entries if name == MIME else pdf_entries)(content, budget)
+                yield from self._archive(suffix, entries, depth + 1)
+            elif name == PKCS7:
+                yield from self._unpack(suffix, signed_content(content, budget), depth + 1)
             else:
                 yield from self._unpack(suffix, Stream(budget.charge(decompress(name, content))), depth + 1)
+        except NoXmlError as error:
+            if suffix:
+                self._skip(suffix, str(error))
+            else:
+                yield _failed(suffix, unreadable(str(error)))
         except DocumentError as error:
             yield _failed(suffix, error)
 

@@ -43,7 +43,8 @@ def read_documents(
     """Yield the documents of a file, which may be compressed, an archive, or a dump of many records.
 
     `source` is a path, the bytes of a file, or a binary file, which stays open. It is streamed. gzip, bzip2, xz, zstd,
-    zip and tar are recognised by content. With `record`, each element that it selects is a document: `article`,
+    zip, tar and mail are recognised by content; so are PDF attachments and PKCS #7 signed files, which need the extra
+    `wrappers`. Signatures are not verified. With `record`, each element that it selects is a document: `article`,
     `article|book`, `/dblp/*`, `{uri}item`, or `*` for each of many concatenated documents. `dtd` (a file or text)
     declares entities that the documents use.
 
@@ -51,8 +52,9 @@ def read_documents(
     then `#0`, `#1` and so on for records.
 
     What cannot be read or exceeds `limits` is a `DeadLetter`; well-formedness is checked later, by matching. `on_skip`
-    gets a message for each member that is not XML and each file without records; by default it is logged as a warning.
-    Raises `SettingsError` for a wrong `record` or `dtd`. Use each iterator from one thread at a time.
+    gets a message for each member that is not XML, each file without records, and each file with text or broken markup
+    between its records; by default it is logged as a warning. Raises `SettingsError` for a wrong `record` or `dtd`.
+    Use each iterator from one thread at a time.
 
     >>> import gzip
     >>> dump = gzip.compress(b"<all><paper n='1'/><paper n='2'/></all>")
@@ -128,9 +130,10 @@ class FileReader:
 
     def items(self, source: Source, name: str, on_skip: Callable[[str], None] | None = None) -> Iterator[Item]:
         """The same, with the parts of their ids; `name` is for messages. Raises `OSError`, for callers that retry."""
+        warn = on_skip or _logger.warning
 
         def skip(suffix: str, reason: str) -> None:
-            (on_skip or _logger.warning)(f"{name + suffix!r} is skipped: {reason}")
+            warn(f"{name + suffix!r} is skipped: {reason}")
 
         if isinstance(source, bytes | bytearray | memoryview):
             source = io.BytesIO(source)
@@ -139,7 +142,7 @@ class FileReader:
                 if self.record is None:
                     yield Item(member.suffix, None, self._whole(member))
                 else:
-                    yield from self._records(member, self.record, skip)
+                    yield from self._records(member, self.record, name + member.suffix, warn)
 
     def failure(self, error: DocumentError) -> Item:
         """The only item of a file that cannot be opened."""
@@ -153,10 +156,10 @@ class FileReader:
             return error.with_traceback(None)  # its frames hold what was read
         return LimitError(too_large(limit)) if len(payload) > limit else self._declared(payload)
 
-    def _records(self, member: Member, record: str, skip: Callable[[str, str], None]) -> Iterator[Item]:
-        count = 0
+    def _records(self, member: Member, record: str, name: str, warn: Callable[[str], None]) -> Iterator[Item]:
+        splitter, count = _core.Splitter(member.content, record, _BATCH_BYTES, self.limits.for_core()), 0
         try:
-            for found in _core.Splitter(member.content, record, _BATCH_BYTES, self.limits.for_core()):
+            for found in splitter:
                 batch = pa.record_batch(found)
                 for row, payload in enumerate(batch["payload"].to_pylist()):
                     yield Item(member.suffix, count, _error(batch, row) if payload is None else self._declared(payload))
@@ -165,7 +168,9 @@ class FileReader:
             yield Item(member.suffix, count, error)
         else:
             if count == 0:
-                skip(member.suffix, f"it has no element {record!r}")
+                warn(f"{name!r} is skipped: it has no element {record!r}")
+        if count and splitter.skipped:
+            warn(f"in {name!r}, what is not XML between the records is skipped: {splitter.skipped}")
 
     def _declared(self, payload: bytes) -> bytes:
         if self.entities is None or self.limits.doctype == "forbid":

@@ -22,7 +22,7 @@ impl From<SplitterError> for Fields {
             SplitterErrorKind::DoctypeForbidden => "doctype_forbidden",
             _ => "source",
         };
-        Fields { offset: Some(error.offset), ..Fields::new(kind, error.message) }
+        Fields { offset: Some(error.offset), line: Some(error.line), ..Fields::new(kind, error.message) }
     }
 }
 
@@ -89,6 +89,11 @@ impl Splitter {
         Ok(Splitter { state: Mutex::new(State { records, failed: None }), batch_bytes, raised })
     }
 
+    #[getter]
+    fn skipped(&self) -> Option<String> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).records.skipped().map(String::from)
+    }
+
     fn __iter__(this: PyRef<'_, Self>) -> PyRef<'_, Self> {
         this
     }
@@ -109,7 +114,7 @@ impl Splitter {
         let (mut numbers, mut offsets) = (UInt64Builder::new(), UInt64Builder::new());
         let (mut ends, mut payloads) = (UInt64Builder::new(), BinaryBuilder::new());
         let (mut kinds, mut messages) = (StringBuilder::new(), StringBuilder::new());
-        let mut bytes = 0;
+        let (mut lines, mut bytes) = (UInt64Builder::new(), 0);
         while bytes < self.batch_bytes {
             let (number, offset) = match state.records.next() {
                 None => break,
@@ -119,6 +124,7 @@ impl Splitter {
                     ends.append_value(record.end);
                     kinds.append_null();
                     messages.append_null();
+                    lines.append_null();
                     (record.number, record.offset)
                 }
                 Some(Err(error)) => {
@@ -131,6 +137,7 @@ impl Splitter {
                     bytes += fields.message.len();
                     ends.append_null();
                     payloads.append_null();
+                    lines.append_option(fields.line);
                     kinds.append_value(fields.kind);
                     messages.append_value(fields.message);
                     (number, offset)
@@ -146,6 +153,7 @@ impl Splitter {
             ("payload", Arc::new(payloads.finish()), true),
             ("kind", Arc::new(kinds.finish()), true),
             ("message", Arc::new(messages.finish()), true),
+            ("line", Arc::new(lines.finish()), true),
         ];
         let batch = RecordBatch::try_from_iter_with_nullable(columns)
             .map_err(|error| Failed::Python(PyValueError::new_err(error.to_string())))?;

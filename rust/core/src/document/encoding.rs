@@ -6,6 +6,7 @@ use encoding_rs::{DecoderResult, Encoding, REPLACEMENT, UTF_8, UTF_16BE, UTF_16L
 
 use super::declaration;
 use super::error::{DocumentError, DocumentErrorKind};
+use super::wrappers::wrapper_format;
 
 /// How the bytes of a document are to be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +79,7 @@ pub(crate) fn detect(head: &[u8]) -> Result<Detected, DocumentError> {
     }
 }
 
-/// The compression or archive format that the first 512 bytes show, if any.
+/// The format of compression, archive or wrapper that the first 512 bytes show, if any.
 pub fn container_format(head: &[u8]) -> Option<&'static str> {
     match head {
         [b'<', ..] | [0, b'<', ..] | [0xFE, 0xFF, ..] | [0xFF, 0xFE, ..] => None,
@@ -91,7 +92,8 @@ pub fn container_format(head: &[u8]) -> Option<&'static str> {
         [b'7', b'z', 0xBC, 0xAF, 0x27, 0x1C, ..] => Some("7z"),
         [b'R', b'a', b'r', b'!', 0x1A, 7, ..] => Some("rar"),
         [0x04, 0x22, 0x4D, 0x18, ..] => Some("lz4"),
-        _ => matches!(head.get(257..265)?, b"ustar\x0000" | b"ustar  \0").then_some("tar"),
+        _ if matches!(head.get(257..265), Some(b"ustar\x0000" | b"ustar  \0")) => Some("tar"),
+        _ => wrapper_format(head),
     }
 }
 

@@ -35,6 +35,7 @@ mod simd;
 mod splitter;
 mod tokens;
 mod tree;
+mod wrappers;
 
 pub use builder::TreeBuilder;
 pub use canonical::canonical;

@@ -84,8 +84,9 @@ fn other_encodings_become_utf_8() {
     let wide: Vec<u8> = "\u{FEFF}<a><r>é\u{1F600}</r></a>".encode_utf16().flat_map(u16::to_be_bytes).collect();
     let found = records(&wide, "r");
     assert_eq!((found[0].offset, &*found[0].payload), (3, "<r>é\u{1F600}</r>".as_bytes()));
-    let outcome: Vec<_> = Splitter::new(b"<a><r/>\xFF</a>".as_slice(), "r", Limits::default()).collect();
-    assert_eq!(outcome.last().unwrap().as_ref().unwrap_err().kind, SplitterErrorKind::Encoding);
+    let outcome: Vec<_> = Splitter::new(b"<a><r>\xFF</r>\xFF<r/></a>".as_slice(), "r", Limits::default()).collect();
+    assert_eq!(outcome[0].as_ref().unwrap_err().kind, SplitterErrorKind::Encoding);
+    assert_eq!(outcome[1].as_ref().unwrap().payload, b"<r/>");
 }
 
 #[test]
@@ -108,11 +109,9 @@ fn broken_sources_end_with_an_error() {
         ("<a><r>", 0),
         ("<a><r/></b>", 1),
         ("<a/><a>", 0),
-        ("x<a/>", 0),
+        ("x", 0),
         ("<a><!-- ", 0),
         ("<a><r", 0),
-        ("<a></a></a>", 0),
-        ("<a><!ELEMENT a></a>", 0),
         ("<a xmlns:p=u><r/></a>", 0),
     ] {
         let outcome: Vec<_> = Splitter::new(source.as_bytes(), "r", Limits::default()).collect();
@@ -123,6 +122,21 @@ fn broken_sources_end_with_an_error() {
     let deep = "<a>".repeat(2000);
     let outcome: Vec<_> = Splitter::new(deep.as_bytes(), "r", Limits::default()).collect();
     assert_eq!(outcome[0].as_ref().unwrap_err().kind, SplitterErrorKind::Limit);
+}
+
+#[test]
+fn what_is_no_xml_between_records_is_skipped_and_named() {
+    for (source, skipped) in [
+        ("\nx y\nz<r/>", "first \"x y\" in line 2"),
+        ("<a><r/></a>\n</a>", "first \"</a>\" in line 2"),
+        ("<a><!ELEMENT a><r/></a>", "first \"<!\" in line 1"),
+        ("<a><b>1\n<c>2\n<r/></a>", "first \"</a>\" in line 3"),
+        ("<a>1 < 'x<r/></a>", "first \"< 'x\" in line 1"),
+    ] {
+        let mut splitter = Splitter::new(source.as_bytes(), "r", Limits::default());
+        assert_eq!(splitter.by_ref().map(|record| record.unwrap().payload).collect::<Vec<_>>(), [b"<r/>"]);
+        assert_eq!(splitter.skipped(), Some(skipped));
+    }
 }
 
 /// A source that never ends has records all the same.

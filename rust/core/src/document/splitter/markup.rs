@@ -5,12 +5,22 @@ use quick_xml::errors::Error;
 use quick_xml::parser::{ElementParser, Parser};
 
 use super::super::attributes::{name_bytes, scan};
-use super::super::chars::predefined;
+use super::super::chars::{is_name_start, is_space, predefined};
 use super::super::error::DocumentError;
 
-/// Offset after the `>` that ends the tag at the start of `bytes`; `>` between quotes does not.
-pub(super) fn tag_end(bytes: &[u8]) -> Option<usize> {
-    ElementParser::default().feed(bytes).map(|at| at + 1)
+/// Offset after the `>` that ends the tag at the start of `bytes`; `>` between quotes does not. No tag has a second `<`,
+/// so a tag that is cut off ends before the next one, and without a `>`.
+pub(super) fn tag_end(bytes: &[u8]) -> Option<TagEnd> {
+    let next = memchr::memchr(b'<', &bytes[1..]).map(|at| at + 1);
+    let end = ElementParser::default().feed(&bytes[..next.unwrap_or(bytes.len())]);
+    end.map(|at| TagEnd { end: at + 1, is_whole: true }).or(next.map(|end| TagEnd { end, is_whole: false }))
+}
+
+/// Where a tag ends.
+#[derive(Clone, Copy)]
+pub(super) struct TagEnd {
+    pub(super) end: usize,
+    pub(super) is_whole: bool,
 }
 
 /// Whether a tag is an empty-element tag.
@@ -18,16 +28,15 @@ pub(super) fn closes(tag: &[u8]) -> bool {
     tag.ends_with(b"/>")
 }
 
-/// What stands between the opening bytes of a whole tag (`<` or `</`) and its end.
-fn inside(tag: &[u8], opening: usize) -> Option<&str> {
-    let tag = &tag[opening..];
-    std::str::from_utf8(tag.strip_suffix(b"/>").or(tag.strip_suffix(b">"))?).ok()
+/// What stands for the name in a tag that begins with `opening` bytes of markup.
+pub(super) fn raw_name(tag: &[u8], opening: usize) -> &[u8] {
+    let rest = &tag[opening..];
+    &rest[..rest.iter().position(|byte| is_space(*byte) || matches!(byte, b'/' | b'>')).unwrap_or(rest.len())]
 }
 
-/// The name in a whole tag that begins with `opening` bytes of markup; `None` if there is none.
+/// The same if it begins like a name.
 pub(super) fn name_of(tag: &[u8], opening: usize) -> Option<&str> {
-    let inside = inside(tag, opening)?;
-    Some(&inside[..name_bytes(inside)]).filter(|name| !name.is_empty())
+    std::str::from_utf8(raw_name(tag, opening)).ok().filter(|name| name.starts_with(is_name_start))
 }
 
 /// Offset after the document type declaration at the start of `bytes`.
@@ -62,7 +71,8 @@ impl Declarations {
         if memchr::memmem::find(tag, b"xmlns").is_none() {
             return Ok(found);
         }
-        let inside = inside(tag, 1).ok_or("a tag that is not UTF-8 found")?;
+        let inside = tag.strip_suffix(b"/>").or(tag.strip_suffix(b">")).unwrap_or(tag);
+        let inside = &*String::from_utf8_lossy(&inside[1..]);
         let mut names: Vec<Box<str>> = Vec::new();
         let mut attributes = Vec::new();
         let name = |name: &str, _| {

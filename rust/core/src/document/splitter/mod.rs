@@ -4,7 +4,8 @@
 //! Its bytes stay as they are (decoded to UTF-8), with two additions that keep its meaning: namespace declarations of
 //! its ancestors that it lacks, and the document type declaration where the record may depend on it.
 //!
-//! The source may be several documents of one encoding, each with or without a prolog.
+//! The source may be several documents of one encoding, each with or without a prolog. Between the records it need not
+//! be XML: a banner, the prefixes of a log and SGML without end tags are skipped. A broken record takes no other with it.
 //!
 //! quick-xml finds the ends of tags and of the document type declaration and reads attributes, but its buffered reader
 //! is not used: it holds every event whole, so that a comment, text or CDATA section of any length would have to fit
@@ -12,6 +13,7 @@
 //! inside the markup, not the bytes of the source.
 
 mod markup;
+mod record;
 mod selection;
 mod window;
 
@@ -19,7 +21,8 @@ use std::io::Read;
 
 use super::chars::is_space;
 use super::limits::{Doctype, Limits};
-use markup::{Declarations, closes, doctype_end, name_of, tag_end, uses_entities};
+use markup::{Declarations, TagEnd, closes, doctype_end, name_of, raw_name, tag_end, uses_entities};
+use record::Open;
 pub use selection::Selection;
 use window::Window;
 
@@ -64,17 +67,8 @@ pub struct SplitterError {
     pub number: Option<u64>,
     /// Offset in bytes in the source as decoded to UTF-8.
     pub offset: u64,
-}
-
-/// The record being read.
-struct Open {
-    number: u64,
-    offset: u64,
-    payload: Vec<u8>,
-    /// Open elements inside, the record itself included.
-    depth: usize,
-    /// Whether it is too large already; its bytes are then dropped.
-    dropped: bool,
+    /// The line of that offset, from 1.
+    pub line: u64,
 }
 
 /// An element open around the records.
@@ -96,6 +90,11 @@ pub struct Splitter<R> {
     record: Option<Open>,
     ready: Option<Result<Record, SplitterError>>,
     records: u64,
+    /// The offsets of the records ahead that are known to have no end tag, ascending.
+    truncated: Vec<u64>,
+    skipped: Option<String>,
+    /// Whether there was text outside of all elements.
+    is_log: bool,
     root_seen: bool,
     finished: bool,
 }
@@ -108,6 +107,9 @@ impl<R> std::fmt::Debug for Splitter<R> {
             .finish_non_exhaustive()
     }
 }
+
+/// How the errors begin after which nothing is left to be read.
+const SOURCE_ENDS: &str = "the source ends";
 
 type Step = Result<(), SplitterError>;
 
@@ -126,17 +128,51 @@ impl<R: Read> Splitter<R> {
             record: None,
             ready: None,
             records: 0,
+            truncated: Vec::new(),
+            skipped: None,
+            is_log: false,
             root_seen: false,
             finished: false,
         }
     }
 
-    fn fault(&self, kind: SplitterErrorKind, message: impl Into<String>) -> SplitterError {
-        SplitterError { kind, message: message.into(), number: None, offset: self.window.offset() }
+    /// The first text or broken markup that was skipped between the records so far, with its line.
+    pub fn skipped(&self) -> Option<&str> {
+        self.skipped.as_deref()
     }
 
-    fn malformed(&self, message: impl Into<String>) -> SplitterError {
+    fn fault(&mut self, kind: SplitterErrorKind, message: impl Into<String>) -> SplitterError {
+        let (offset, line) = (self.window.offset(), self.window.line());
+        SplitterError { kind, message: message.into(), number: None, offset, line }
+    }
+
+    fn malformed(&mut self, message: impl Into<String>) -> SplitterError {
         self.fault(SplitterErrorKind::NotWellFormed, message)
+    }
+
+    /// Consumes bytes that are no XML. Inside a record they stay, and make it malformed.
+    fn pass_over(&mut self, bytes: usize) {
+        if self.record.is_none() && self.skipped.is_none() {
+            const SHOWN_CHARACTERS: usize = 40;
+            let blank = self.window.rest()[..bytes].iter().take_while(|byte| is_space(**byte)).count();
+            self.window.consume(blank);
+            let text = String::from_utf8_lossy(&self.window.rest()[..(bytes - blank).min(4 * SHOWN_CHARACTERS)]);
+            let shown: String = text.lines().next().unwrap_or_default().chars().take(SHOWN_CHARACTERS).collect();
+            self.skipped = Some(format!("first {:?} in line {}", shown.trim_end(), self.window.line()));
+            return self.take(bytes - blank);
+        }
+        self.take(bytes);
+    }
+
+    /// Gives up the open record if it holds elements of its own name, and reads these again as records.
+    fn read_swallowed(&mut self, kind: SplitterErrorKind, reason: &str) -> bool {
+        let Some(record) = self.record.take_if(|record| record.swallowed().is_some()) else { return false };
+        if let Some((bytes, truncated)) = record.swallowed() {
+            self.window.unread(bytes);
+            self.truncated = truncated.to_vec();
+        }
+        self.ready = Some(Err(record.error(kind, format!("the record {reason}; the next '{}' is read", record.name))));
+        true
     }
 
     fn at_top_level(&self) -> bool {
@@ -145,51 +181,51 @@ impl<R: Read> Splitter<R> {
 
     /// Reads one piece of text or markup.
     fn step(&mut self) -> Step {
+        let limit = self.limits.document_bytes;
+        if self.record.as_ref().is_some_and(|record| record.payload.len() > limit) {
+            let reason = format!("is not closed within the {limit} bytes that the setting document_bytes allows");
+            self.read_swallowed(SplitterErrorKind::Limit, &reason);
+            return Ok(());
+        }
         if self.window.rest().is_empty() && !self.window.fill()? {
             return self.end_of_source();
         }
         let rest = self.window.rest();
         match rest.first() {
-            None => Ok(()),
-            Some(b'<') => self.markup(),
+            None => {}
+            Some(b'<') => return self.markup(),
             Some(_) => {
                 let bytes = memchr::memchr(b'<', rest).unwrap_or(rest.len());
-                if self.at_top_level() {
-                    // Concatenated files keep their byte order marks.
-                    let text = String::from_utf8_lossy(&rest[..bytes]);
-                    let blank = text.chars().all(|c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}'));
-                    if !blank {
-                        return Err(self.malformed("text found outside the document element"));
-                    }
+                // Concatenated files keep their byte order marks.
+                let is_blank = |c| matches!(c, ' ' | '\t' | '\r' | '\n' | '\u{FEFF}');
+                if self.at_top_level() && !String::from_utf8_lossy(&rest[..bytes]).chars().all(is_blank) {
+                    self.is_log = true;
+                    self.pass_over(bytes);
+                } else {
+                    self.take(bytes);
                 }
-                self.take(bytes);
-                Ok(())
             }
         }
+        Ok(())
     }
 
     fn end_of_source(&mut self) -> Step {
-        self.finished = true;
-        if let Some(record) = &self.record {
-            return Err(self.malformed(format!("the source ends inside record {}", record.number)));
-        }
-        match self.ancestors.last() {
-            Some(ancestor) => Err(self.malformed(format!("the source ends inside the element '{}'", ancestor.name))),
-            None if !self.root_seen => Err(self.malformed("the source ends where an element is expected")),
-            None => Ok(()),
-        }
+        let place = match (&self.record, self.ancestors.last()) {
+            (Some(record), _) => format!("inside record {}", record.number),
+            (None, Some(ancestor)) => format!("inside the element '{}'", ancestor.name),
+            (None, None) if !self.root_seen => "where an element is expected".into(),
+            (None, None) => {
+                self.finished = true;
+                return Ok(());
+            }
+        };
+        Err(self.malformed(format!("{SOURCE_ENDS} {place}")))
     }
 
     /// Consumes bytes, which belong to the open record if there is one.
     fn take(&mut self, bytes: usize) {
-        if let Some(record) = &mut self.record
-            && !record.dropped
-        {
-            record.payload.extend_from_slice(&self.window.rest()[..bytes]);
-            if record.payload.len() > self.limits.document_bytes {
-                record.dropped = true;
-                record.payload = Vec::new();
-            }
+        if let Some(record) = &mut self.record {
+            record.append(&self.window.rest()[..bytes], self.limits.document_bytes);
         }
         self.window.consume(bytes);
     }
@@ -204,15 +240,23 @@ impl<R: Read> Splitter<R> {
             self.skip(9, b"]]>")
         } else if rest.starts_with(b"<?xml") && rest.get(5).is_some_and(|b| is_space(*b)) && self.ancestors.is_empty() {
             self.next_document()
-        } else if rest.starts_with(b"<?") {
+        } else if rest.starts_with(b"<?") && (self.record.is_some() || self.skipped.is_none()) {
             self.skip(2, b"?>")
         } else if rest.starts_with(b"<!DOCTYPE") && self.at_top_level() {
             self.document_type()
-        } else if rest.starts_with(b"<!") {
-            Err(self.malformed("'<!' begins neither a comment nor a CDATA section nor a DOCTYPE in its place"))
+        } else if rest.starts_with(b"<!") || rest.starts_with(b"<?") {
+            self.pass_over(2);
+            Ok(())
         } else {
             let end = self.whole(tag_end, "a tag")?;
-            if self.window.rest().starts_with(b"</") { self.end_tag(end) } else { self.start_tag(end) }
+            if self.record.is_some() {
+                self.tag_in_record(end);
+            } else if self.window.rest().starts_with(b"</") {
+                self.end_tag(end.end);
+            } else {
+                return self.start_tag(end);
+            }
+            Ok(())
         }
     }
 
@@ -230,13 +274,13 @@ impl<R: Read> Splitter<R> {
             self.take(rest.len() - kept);
             if !self.window.fill()? {
                 let end = String::from_utf8_lossy(end);
-                return Err(self.malformed(format!("the source ends where '{end}' is expected")));
+                return Err(self.malformed(format!("{SOURCE_ENDS} where '{end}' is expected")));
             }
         }
     }
 
     /// Reads until `end` finds the end of a piece of markup.
-    fn whole(&mut self, end: fn(&[u8]) -> Option<usize>, what: &str) -> Result<usize, SplitterError> {
+    fn whole<T>(&mut self, end: fn(&[u8]) -> Option<T>, what: &str) -> Result<T, SplitterError> {
         loop {
             if let Some(end) = end(self.window.rest()) {
                 return Ok(end);
@@ -250,16 +294,19 @@ impl<R: Read> Splitter<R> {
                 return Err(self.fault(SplitterErrorKind::Limit, message));
             }
             if !self.window.fill()? {
-                return Err(self.malformed(format!("the source ends inside {what}")));
+                return Err(self.malformed(format!("{SOURCE_ENDS} inside {what}")));
             }
         }
     }
 
     /// Reads an XML declaration. A record that is still open was truncated.
     fn next_document(&mut self) -> Step {
-        if let Some(Open { number, offset, .. }) = self.record.take() {
-            let error = self.malformed("the record is not closed where the next XML declaration begins");
-            self.ready = Some(Err(SplitterError { number: Some(number), offset, ..error }));
+        if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed") {
+            return Ok(());
+        }
+        if let Some(record) = self.record.take() {
+            let message = "the record is not closed where the next XML declaration begins";
+            self.ready = Some(Err(record.error(SplitterErrorKind::NotWellFormed, message.into())));
             return Ok(());
         }
         let end = self.whole(|rest| memchr::memmem::find(rest, b"?>").map(|at| at + 2), "an XML declaration")?;
@@ -285,98 +332,109 @@ impl<R: Read> Splitter<R> {
         Ok(())
     }
 
-    fn start_tag(&mut self, end: usize) -> Step {
+    fn tag_in_record(&mut self, TagEnd { end, is_whole }: TagEnd) {
+        let (Some(record), tag) = (&mut self.record, &self.window.rest()[..end]) else { return };
+        let is_end_tag = tag.starts_with(b"</");
+        let mut is_closed = false;
+        if raw_name(tag, 1 + usize::from(is_end_tag)) == record.name.as_bytes() {
+            if is_end_tag {
+                is_closed = record.is_closed_by_end_tag();
+            } else if record.is_truncated {
+                let message = format!("the record is not closed; the next '{}' is read", record.name);
+                (self.ready, self.record) = (Some(Err(record.error(SplitterErrorKind::NotWellFormed, message))), None);
+                return;
+            } else {
+                record.enter_namesake(self.window.offset(), !is_whole || closes(tag));
+            }
+        }
+        self.take(end);
+        if is_closed {
+            self.finish_record();
+        }
+    }
+
+    /// A start tag outside of records.
+    fn start_tag(&mut self, TagEnd { end, is_whole }: TagEnd) -> Step {
         let tag = &self.window.rest()[..end];
-        let empty = closes(tag);
-        if let Some(record) = &mut self.record {
-            record.depth += usize::from(!empty);
-            self.take(end);
+        let Some(name) = name_of(tag, 1).map(Box::<str>::from) else {
+            self.pass_over(end);
             return Ok(());
-        }
-        let Some(name) = name_of(tag, 1) else { return Err(self.malformed("a tag without a name found")) };
-        let declarations = Declarations::of(tag).map_err(|message| self.malformed(message))?;
-        self.root_seen = true;
-        self.ancestors.push(Element { name: name.into(), declarations });
-        let selected = self.selection.selects(&self.ancestors, self.window.offset());
-        if let Some(element) = self.ancestors.pop_if(|_| selected || empty)
-            && selected
+        };
+        let is_empty = !is_whole || closes(tag);
+        let (declarations, fault) = match Declarations::of(tag) {
+            Ok(declarations) => (declarations, None),
+            Err(message) => (Declarations::default(), Some(message)),
+        };
+        // In a log, the `<main>` of each line would otherwise be inside that of the line before.
+        if self.is_log
+            && let Some(at) = self.ancestors.iter().rposition(|open| open.name == name)
         {
-            return self.start_record(end, empty, element.declarations);
+            self.ancestors.truncate(at);
         }
-        if self.ancestors.len() > self.limits.depth {
+        self.root_seen = true;
+        self.ancestors.push(Element { name, declarations });
+        let selected = self.selection.selects(&self.ancestors, self.window.offset());
+        let element = self.ancestors.pop_if(|_| selected || is_empty);
+        if let Some(element) = element.filter(|_| selected) {
+            self.start_record(end, is_empty, element);
+        } else if !is_whole {
+            self.pass_over(end);
+        } else if let Some(message) = fault {
+            // The records would lack the namespaces that it declares.
+            return Err(self.malformed(message));
+        } else if self.ancestors.len() > self.limits.depth {
             let message =
                 format!("levels of nested elements: more than the setting depth allows, {}", self.limits.depth);
             return Err(self.fault(SplitterErrorKind::Limit, message));
+        } else {
+            self.take(end);
         }
-        self.take(end);
         Ok(())
     }
 
-    fn start_record(&mut self, end: usize, empty: bool, own: Declarations) -> Step {
+    fn start_record(&mut self, end: usize, is_empty: bool, Element { name, declarations }: Element) {
         self.records += 1;
-        let tag = &self.window.rest()[..end];
-        let name_bytes = name_of(tag, 1).map_or(0, str::len) + 1;
-        let mut payload = tag[..name_bytes].to_vec();
-        let outer = self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations);
-        own.push_missing(outer, &mut payload);
-        self.record = Some(Open {
-            number: self.records,
-            offset: self.window.offset(),
-            payload,
-            depth: usize::from(!empty),
-            dropped: false,
-        });
+        let name_bytes = name.len() + 1;
+        let mut payload = self.window.rest()[..name_bytes].to_vec();
+        declarations.push_missing(self.ancestors.iter().rev().map(|ancestor| &ancestor.declarations), &mut payload);
+        let mut record = Open::new(self.records, (self.window.offset(), self.window.line()), name, payload);
+        record.is_truncated = self.truncated.binary_search(&record.offset).is_ok();
+        self.record = Some(record);
         self.window.consume(name_bytes);
         self.take(end - name_bytes);
-        if empty {
+        if is_empty {
             self.finish_record();
         }
-        Ok(())
     }
 
-    fn end_tag(&mut self, end: usize) -> Step {
-        if let Some(record) = &mut self.record {
-            record.depth -= 1;
-            let done = record.depth == 0;
-            self.take(end);
-            if done {
-                self.finish_record();
-            }
-            return Ok(());
-        }
-        let tag = &self.window.rest()[..end];
-        let name = name_of(tag, 2).unwrap_or_default();
-        match self.ancestors.pop() {
-            Some(open) if *open.name == *name => {
-                self.take(end);
-                Ok(())
-            }
-            Some(open) => Err(self.malformed(format!("the end tag '</{name}>' found, '</{}>' expected", open.name))),
-            None => Err(self.malformed(format!("the end tag '</{name}>' has no start tag"))),
-        }
+    /// An end tag outside of records. As in SGML, it also closes the elements inside that have no end tag.
+    fn end_tag(&mut self, end: usize) {
+        let name = raw_name(&self.window.rest()[..end], 2);
+        let (open, closed) =
+            (self.ancestors.len(), self.ancestors.iter().rposition(|open| open.name.as_bytes() == name));
+        self.ancestors.truncate(closed.unwrap_or(open));
+        if self.ancestors.len() + 1 == open { self.take(end) } else { self.pass_over(end) }
     }
 
     fn finish_record(&mut self) {
-        let Some(Open { number, offset, mut payload, mut dropped, .. }) = self.record.take() else { return };
-        if !dropped
+        let Some(mut record) = self.record.take() else { return };
+        if !record.dropped
             && let Some((doctype, attributes)) = &self.doctype
-            && (*attributes || uses_entities(&payload))
+            && (*attributes || uses_entities(&record.payload))
         {
-            payload.splice(..0, doctype.iter().copied());
-            dropped = payload.len() > self.limits.document_bytes;
+            record.payload.splice(..0, doctype.iter().copied());
         }
-        self.ready = Some(if dropped {
-            let limit = self.limits.document_bytes;
-            Err(SplitterError {
-                kind: SplitterErrorKind::Limit,
-                message: format!("record {number} has more bytes than the setting document_bytes allows, {limit}"),
-                number: Some(number),
-                offset,
-            })
-        } else if let Some(error) = self.wrong_encoding.as_ref().filter(|_| !payload.is_ascii()) {
-            Err(SplitterError { number: Some(number), offset, ..error.clone() })
+        let (Open { number, offset, .. }, limit) = (&record, self.limits.document_bytes);
+        self.ready = Some(if record.dropped || record.payload.len() > limit {
+            let message = format!("record {number} has more bytes than the setting document_bytes allows, {limit}");
+            Err(record.error(SplitterErrorKind::Limit, message))
+        } else if let Some(error) = self.wrong_encoding.as_ref().filter(|_| !record.payload.is_ascii()) {
+            Err(record.error(error.kind, error.message.clone()))
+        } else if simdutf8::basic::from_utf8(&record.payload).is_err() {
+            let message = format!("the record has bytes that are not well-formed {}", self.window.encoding());
+            Err(record.error(SplitterErrorKind::Encoding, message))
         } else {
-            Ok(Record { number, offset, end: self.window.offset(), payload })
+            Ok(Record { number: *number, offset: *offset, end: self.window.offset(), payload: record.payload })
         });
     }
 }
@@ -392,7 +450,13 @@ impl<R: Read> Iterator for Splitter<R> {
             if self.finished {
                 return None;
             }
-            if let Err(error) = self.step() {
+            if let Err(mut error) = self.step() {
+                if self.read_swallowed(SplitterErrorKind::NotWellFormed, "is not closed") {
+                    continue;
+                }
+                if !error.message.starts_with(SOURCE_ENDS) {
+                    error.message += "; the rest is not read";
+                }
                 self.finished = true;
                 return Some(Err(error));
             }

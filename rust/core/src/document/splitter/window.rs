@@ -11,6 +11,8 @@ use super::{SplitterError, SplitterErrorKind};
 const CHUNK_BYTES: usize = 64 << 10;
 /// Bytes that are enough to find the encoding.
 const HEAD_BYTES: usize = 1 << 10;
+/// Stands for bytes that are ill-formed in the encoding. No UTF-8 has this byte.
+const ILL_FORMED: u8 = 0xFF;
 
 enum Decoding {
     /// The first bytes are not read yet.
@@ -29,9 +31,15 @@ pub(super) struct Window<R> {
     at: usize,
     /// Offset of `text[0]` in the decoded source.
     base: u64,
+    /// The line at an index of `text` up to `at`.
+    counted: (usize, u64),
     ended: bool,
     /// Why nothing more can be read; reported when the text before it is used up.
     failed: Option<SplitterError>,
+}
+
+fn line_ends(text: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', text).count() as u64
 }
 
 impl<R: Read> Window<R> {
@@ -43,12 +51,13 @@ impl<R: Read> Window<R> {
             text: Vec::new(),
             at: 0,
             base: 0,
+            counted: (0, 1),
             ended: false,
             failed: None,
         }
     }
 
-    /// What is decoded and not consumed; always whole characters.
+    /// What is decoded and not consumed; whole characters, and [`ILL_FORMED`].
     pub(super) fn rest(&self) -> &[u8] {
         &self.text[self.at..]
     }
@@ -62,19 +71,37 @@ impl<R: Read> Window<R> {
         self.at += bytes;
     }
 
+    /// The line of the first byte of [`Self::rest`], from 1.
+    pub(super) fn line(&mut self) -> u64 {
+        let (from, line) = self.counted;
+        self.counted = (self.at, line + line_ends(&self.text[from..self.at]));
+        self.counted.1
+    }
+
+    /// Puts back the bytes that were consumed last.
+    pub(super) fn unread(&mut self, bytes: &[u8]) {
+        self.counted = (0, self.line() - line_ends(bytes));
+        self.base = self.offset() - bytes.len() as u64;
+        self.text.splice(..self.at, bytes.iter().copied());
+        self.at = 0;
+    }
+
     fn error(&self, kind: SplitterErrorKind, message: String) -> SplitterError {
-        SplitterError { kind, message, number: None, offset: self.base + self.text.len() as u64 }
+        let (offset, line) =
+            (self.base + self.text.len() as u64, self.counted.1 + line_ends(&self.text[self.counted.0..]));
+        SplitterError { kind, message, number: None, offset, line }
     }
 
     /// Reads and decodes more; false at the end of the source.
     pub(super) fn fill(&mut self) -> Result<bool, SplitterError> {
-        if let Some(error) = self.failed.take() {
-            return Err(error);
+        if let Some(error) = &self.failed {
+            return Err(error.clone());
         }
         if self.ended {
             return Ok(false);
         }
         if self.at > 0 {
+            self.counted = (0, self.line());
             self.text.drain(..self.at);
             self.base += self.at as u64;
             self.at = 0;
@@ -95,55 +122,70 @@ impl<R: Read> Window<R> {
                 Charset::Known(encoding) => Decoding::Known(encoding.new_decoder_without_bom_handling()),
             };
         }
-        let decoded = self.decode(skipped);
+        self.decode(skipped);
         let read =
             read.map_err(|error| self.error(SplitterErrorKind::Io, format!("the source cannot be read: {error}")));
-        self.failed = decoded.and(read).err();
+        self.failed = read.err();
         Ok(true)
     }
 
     /// Refuses the XML declaration in the next `bytes` if it contradicts the encoding of the source.
-    pub(super) fn check_declaration(&self, bytes: usize) -> Result<(), SplitterError> {
-        let charset = match &self.decoding {
-            Decoding::Unknown | Decoding::Ascii => Charset::Ascii,
-            Decoding::Latin1 => Charset::Latin1,
-            Decoding::Known(decoder) => Charset::Known(decoder.encoding()),
-        };
+    pub(super) fn check_declaration(&mut self, bytes: usize) -> Result<(), SplitterError> {
+        let (charset, line) = (self.charset().unwrap_or(Charset::Ascii), self.line());
         check_declaration(&String::from_utf8_lossy(&self.rest()[..bytes]), charset).map_err(|error| {
             let offset = self.offset();
             let advice = if offset == 0 { "" } else { ": only a declaration at the very start sets the encoding" };
-            SplitterError { offset, ..self.error(SplitterErrorKind::Encoding, error.message + advice) }
+            SplitterError {
+                kind: SplitterErrorKind::Encoding,
+                message: error.message + advice,
+                number: None,
+                offset,
+                line,
+            }
         })
     }
 
-    fn decode(&mut self, skipped: usize) -> Result<(), SplitterError> {
-        let raw = &self.raw[skipped..];
-        let ill_formed = match &mut self.decoding {
+    /// The name of the source's encoding.
+    pub(super) fn encoding(&self) -> &'static str {
+        self.charset().map_or("UTF-8", |charset| match charset {
+            Charset::Ascii => "US-ASCII",
+            Charset::Latin1 => "ISO-8859-1",
+            Charset::Known(encoding) => encoding.name(),
+        })
+    }
+
+    fn charset(&self) -> Option<Charset> {
+        match &self.decoding {
             Decoding::Unknown => None,
+            Decoding::Ascii => Some(Charset::Ascii),
+            Decoding::Latin1 => Some(Charset::Latin1),
+            Decoding::Known(decoder) => Some(Charset::Known(decoder.encoding())),
+        }
+    }
+
+    fn decode(&mut self, skipped: usize) {
+        let mut raw = &self.raw[skipped..];
+        match &mut self.decoding {
+            Decoding::Unknown => {}
             Decoding::Ascii => {
-                let good = raw.iter().position(|b| *b >= 0x80);
-                self.text.extend_from_slice(&raw[..good.unwrap_or(raw.len())]);
-                good.map(|_| "US-ASCII")
+                self.text.extend(raw.iter().map(|byte| if byte.is_ascii() { *byte } else { ILL_FORMED }))
             }
-            Decoding::Latin1 => {
-                self.text.extend_from_slice(encoding_rs::mem::decode_latin1(raw).as_bytes());
-                None
-            }
+            Decoding::Latin1 => self.text.extend_from_slice(encoding_rs::mem::decode_latin1(raw).as_bytes()),
             Decoding::Known(decoder) => {
                 let room = decoder.max_utf8_buffer_length_without_replacement(raw.len()).unwrap_or(raw.len() * 4 + 8);
-                let start = self.text.len();
-                self.text.resize(start + room, 0);
-                let (result, _, written) =
-                    decoder.decode_to_utf8_without_replacement(raw, &mut self.text[start..], self.ended);
-                self.text.truncate(start + written);
-                (result != DecoderResult::InputEmpty).then(|| decoder.encoding().name())
-            }
-        };
-        match ill_formed {
-            None => Ok(()),
-            Some(name) => {
-                let message = format!("the bytes after this place are not well-formed {name}");
-                Err(self.error(SplitterErrorKind::Encoding, message))
+                let mut end = self.text.len();
+                self.text.resize(end + room + raw.len() + 1, 0);
+                loop {
+                    let (result, read, written) =
+                        decoder.decode_to_utf8_without_replacement(raw, &mut self.text[end..], self.ended);
+                    (raw, end) = (&raw[read..], end + written);
+                    if !matches!(result, DecoderResult::Malformed(..)) {
+                        break;
+                    }
+                    self.text[end] = ILL_FORMED;
+                    end += 1;
+                }
+                self.text.truncate(end);
             }
         }
     }

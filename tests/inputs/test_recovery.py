@@ -1,0 +1,97 @@
+"""Splitting survives what is no XML between the records, and a broken record takes no other with it."""
+
+import random
+import re
+
+import pytest
+
+from sardonyx import Broker, DeadLetter, read_documents
+from sardonyx.settings import Limits
+
+
+def read(source, record="order", **options):
+    """The number of each order or the kind of its dead letter, and the warnings."""
+    broker, found, warnings = Broker(), [], []
+    broker.register("number", "/*/@n")
+    for each in read_documents(source, name="log", record=record, on_skip=warnings.append, **options):
+        letters = [each] if isinstance(each, DeadLetter) else broker.publish(each).dead_letters
+        found.append(letters[0].kind if letters else int(broker.match(each, nodes=True)[0].nodes[0].value))
+    return found, warnings
+
+
+def order(number):
+    return b"<order n='%d'><total>%d</total></order>" % (number, 100 * number)
+
+
+@pytest.mark.parametrize("prefix", [b"2026-05-04 INFO ", b"<34>1 host app: ", b"a < b, it's ", b"<?> <!> \xfc "])
+@pytest.mark.parametrize("record", ["order", "/order", "*"])
+def test_the_prefixes_of_a_log_are_skipped_with_one_warning(prefix, record):
+    found, (warning,) = read(b"x\n" + b"".join(prefix + order(n) + b"\n" for n in range(3)), record)
+    assert found == [0, 1, 2]
+    assert warning == "in 'log', what is not XML between the records is skipped: first \"x\" in line 1"
+
+
+def test_a_prefix_that_looks_like_a_tag_does_not_nest():
+    found, _ = read(b"".join(b"INFO <main> " + order(n) + b"\n" for n in range(2000)))
+    assert found == [*range(2000), "not_well_formed"]
+
+
+def test_sgml_around_the_records():
+    filing = (
+        b"<SEC-DOCUMENT>1.txt\n<SEC-HEADER>\n<ACCEPTED>2026\nNAME: A & B\n</SEC-HEADER>\n"
+        b"<DOCUMENT>\n<TYPE>GRAPHIC\n<TEXT>\nM<?'\"<!]<A\n</TEXT>\n</DOCUMENT>\n"
+        b"<DOCUMENT>\n<TYPE>4\n<TEXT>\n<XML>\n<?xml version='1.0'?>\n%s\n</XML>\n</TEXT>\n</DOCUMENT>\n</SEC-DOCUMENT>\n"
+    )
+    found, (warning,) = read(filing % order(1) + filing % order(2))
+    assert found == [1, 2]
+    assert warning.endswith('first "</SEC-HEADER>" in line 5')
+
+
+@pytest.mark.parametrize(
+    ("broken", "kind"),
+    [
+        (b"<order n='1'>J\xfcrgen</order>", "encoding"),
+        (b"<order n='1' by='J\xfcrgen' xmlns:p='u'></order>", "encoding"),
+        (b"<order n='1'><br></order>", "not_well_formed"),
+        (b"<order n='1'></b></order>", "not_well_formed"),
+        (b"<order n='1'>a < b</order>", "not_well_formed"),
+        (b"<order n='1'><total>1", "not_well_formed"),
+        (b"<order n='1'><total unit='", "not_well_formed"),
+        (b"<order n='1", "not_well_formed"),
+        (b"<order n='1'></ord", "not_well_formed"),
+    ],
+)
+@pytest.mark.parametrize("dump", [b"%s", b"<all>%s</all>"])
+def test_a_broken_record_is_one_dead_letter(broken, kind, dump):
+    assert read(dump % b"\n".join([order(0), broken, order(2), broken, broken, order(5)])) == (
+        [0, kind, 2, kind, kind, 5],
+        [],
+    )
+
+
+def test_a_record_that_is_not_closed_within_the_limit_gives_back_the_next_ones():
+    dump = b"\n".join([b"<order n='0'><total>", *map(order, range(1, 5000))])
+    assert read(dump, limits=Limits(document_bytes=1000))[0] == ["limit", *range(1, 5000)]
+
+
+def test_records_that_are_cut_anywhere():
+    for seed in range(60):
+        pick = random.Random(seed)
+        is_cut = [pick.random() < 0.3 for _ in range(20)] + [False]
+        lines = [order(n)[: pick.randrange(7, len(order(n)) - 7)] if cut else order(n) for n, cut in enumerate(is_cut)]
+        found, _ = read(b"\n".join(b"INFO " + line for line in lines))
+        assert found == ["not_well_formed" if cut else n for n, cut in enumerate(is_cut)], seed
+
+
+def test_errors_name_the_line_and_say_that_the_rest_is_not_read():
+    padding = b"<!-- -->\n" * 20_000
+    source = b"<all>\n" + padding + b"<order>\n<order>\xff</order>\n" + padding + b"<a xmlns:p=u><order/></a></all>"
+    cut, misencoded, last = read_documents(source, record="order")
+    assert [(each.kind, each.line) for each in (cut, misencoded)] == [("not_well_formed", 20_002), ("encoding", 20_003)]
+    assert last.line == 40_004
+    assert re.search("; the rest is not read$", last.message)
+
+
+def test_a_bad_character_in_utf_16_spoils_one_record():
+    text = "\ufeff<order n='0'/><order n='1'>\ud800</order><order n='2'/>"
+    assert read(text.encode("utf-16-le", "surrogatepass"))[0] == [0, "encoding", 2]

@@ -1,0 +1,171 @@
+"""XML inside mail, multipart bodies, PDF files and signed files."""
+
+import base64
+import gzip
+import io
+import sys
+import zipfile
+from datetime import UTC, datetime
+from email.message import EmailMessage
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, pkcs7
+from pypdf import PdfWriter
+
+from sardonyx import Broker, DeadLetter, read_documents
+from sardonyx.errors import EncodingError
+from sardonyx.inputs import wrappers
+from sardonyx.settings import Limits
+
+INVOICE = "<invoice><to>Jürgen</to></invoice>".encode()
+
+
+def read(source, **options):
+    """The payload or the dead letter's message by id, and the warnings."""
+    warnings = []
+    found = read_documents(source, name="in", on_skip=warnings.append, **options)
+    return {each.document_id: getattr(each, "payload", None) or each.message for each in found}, warnings
+
+
+def mail(**attachments):
+    message = EmailMessage()
+    message["From"], message["To"], message["Subject"] = "a@example.org", "b@example.org", "Invoice"
+    message.set_content("Please find it attached.")
+    message.add_alternative("<html><p>Please find it attached.</html>", subtype="html")
+    for name, content in attachments.items():
+        message.add_attachment(content, "application", "octet-stream", filename=name.replace("_", "."))
+    return message
+
+
+def pdf(**attachments):
+    writer, file = PdfWriter(), io.BytesIO()
+    writer.add_blank_page(100, 100)
+    for name, content in attachments.items():
+        writer.add_attachment(name.replace("_", "."), content)
+    writer.write(file)
+    return file.getvalue()
+
+
+def signed(content, encoding=Encoding.DER, *options):
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Example")])
+    period = datetime(2026, 1, 1, tzinfo=UTC), datetime(2030, 1, 1, tzinfo=UTC)
+    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, *period).sign(key, hashes.SHA256())
+    builder = pkcs7.PKCS7SignatureBuilder().set_data(content).add_signer(certificate, key, hashes.SHA256())
+    return builder.sign(encoding, [pkcs7.PKCS7Options.Binary, *options])
+
+
+def zipped(**members):
+    with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
+        for name, content in members.items():
+            archive.writestr(name.replace("_", "."), content)
+    return file.getvalue()
+
+
+@pytest.mark.parametrize("ending", [b"\r\n", b"\n", b"\0\0\0 "])
+def test_a_line_end_may_follow_compressed_data(ending):
+    assert read(gzip.compress(INVOICE) + ending) == ({"in": INVOICE}, [])
+    assert "corrupt" in read(gzip.compress(INVOICE) + ending + b"other")[0]["in"]
+
+
+def test_the_attachments_of_a_mail():
+    message = mail(r_xml_gz=gzip.compress(INVOICE), logo_png=b"\x89PNG", i_pdf=pdf(x_xml=INVOICE), terms_pdf=pdf())
+    assert read(message.as_bytes()) == (
+        {"in!/r.xml.gz": INVOICE, "in!/i.pdf!/x.xml": INVOICE},
+        ["'in!/logo.png' is skipped: it is not XML", "'in!/terms.pdf' is skipped: the PDF file has no attachment"],
+    )
+
+
+def test_a_mail_whose_body_is_the_document_in_the_charset_of_its_header():
+    message = EmailMessage()
+    message["Received"] = "from " + "relay.example.org " * 60
+    message.set_content(INVOICE.decode(), subtype="xml", charset="cp850", cte="quoted-printable")
+    assert read(message.as_bytes())[0] == {"in!/1.xml": INVOICE + b"\n"}
+
+
+def test_each_mail_of_a_mailbox():
+    mailbox = b"".join(
+        b"From a@example.org Mon May  4 10:00:00 2026\n%s\n" % mail(i_xml=b"<i n='%d'/>" % n).as_bytes() for n in (1, 2)
+    )
+    assert read(mailbox)[0] == {"in!/1/i.xml": b"<i n='1'/>", "in!/2/i.xml": b"<i n='2'/>"}
+
+
+def test_a_multipart_body_without_its_http_header():
+    body = (
+        b"--uuid:1\r\nContent-Type: application/xop+xml; charset=UTF-8\r\nContent-Transfer-Encoding: binary\r\n\r\n%s\r\n"
+        b"--uuid:1\r\nContent-Type: image/png\r\n\r\n\x89PNG\r\n--uuid:1--\r\n"
+    )
+    assert read(body % INVOICE) == ({"in!/1.xml": INVOICE}, ["'in!/2' is skipped: it is not XML"])
+
+
+@pytest.mark.parametrize("size", [0, 70_000])
+@pytest.mark.parametrize("form", ["DER", "PEM", "Base64", "twice"])
+def test_signed_files_are_read_and_said_not_to_be_verified(form, size, caplog):
+    wrappers._say_that_signatures_are_not_verified.cache_clear()
+    content = INVOICE + b" " * size
+    file = signed(signed(content) if form == "twice" else content, Encoding.PEM if form == "PEM" else Encoding.DER)
+    assert read(base64.encodebytes(file) if form == "Base64" else file) == ({"in": content}, [])
+    assert caplog.messages == ["the content of PKCS #7 signed files is read, but their signatures are not verified"]
+
+
+def test_a_signed_file_in_chunks_of_indefinite_length():
+    oid, chunks = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07", (INVOICE[:9], INVOICE[9:])
+    content = b"\x24\x80" + b"".join(bytes([4, len(each)]) + each for each in chunks) + b"\0\0"
+    inner = b"\x30\x80\x02\x01\x01\x31\x00\x30\x80" + oid + b"\x01\xa0\x80" + content + b"\0\0\0\0\x31\x00\0\0"
+    file = b"\x30\x80" + oid + b"\x02\xa0\x80" + inner + b"\0\0\0\0"
+    assert read(file)[0] == read(base64.b64encode(file))[0] == {"in": INVOICE}
+
+
+@pytest.mark.parametrize(
+    ("file", "message"),
+    [
+        (lambda: mail().as_bytes(), "the mail or MIME message has neither an attachment nor an XML part"),
+        (lambda: mail(i_xml=INVOICE).as_bytes()[:-60], "the MIME data is truncated"),
+        (pdf, "the PDF file has no attachment"),
+        (lambda: pdf(i_xml=INVOICE)[:-200], "the PDF data is truncated or corrupt"),
+        (lambda: signed(INVOICE, Encoding.DER, pkcs7.PKCS7Options.DetachedSignature), "the PKCS #7 file is a detached"),
+        (lambda: signed(INVOICE)[:-200], "the PKCS #7 data is truncated or corrupt"),
+    ],
+)
+def test_a_wrapper_without_readable_xml_is_a_dead_letter(file, message):
+    (letter,) = read_documents(file())
+    assert isinstance(letter, DeadLetter)
+    assert letter.message.startswith(message)
+
+
+def test_a_missing_extra_is_named_and_spoils_no_archive(monkeypatch):
+    file = pdf(i_xml=INVOICE)
+    monkeypatch.setitem(sys.modules, "pypdf", None)
+    assert "pip install 'sardonyx[wrappers]'" in read(file)[0]["in"]
+    found, (warning,) = read(zipped(i_xml=INVOICE, i_pdf=file))
+    assert found == {"in!/i.xml": INVOICE}
+    assert "sardonyx[wrappers]" in warning
+
+
+@pytest.mark.parametrize(
+    ("limits", "setting"),
+    [
+        (Limits(archive_depth=1), "archive_depth"),
+        (Limits(archive_members=1), "archive_members"),
+        (Limits(unpacked_bytes=2000), "unpacked_bytes"),
+        (Limits(document_bytes=2000), "document_bytes"),
+    ],
+)
+def test_the_limits_of_archives_hold(limits, setting):
+    found, _ = read(mail(i_pdf=pdf(a_xml=INVOICE, b_xml=INVOICE + b" " * 3000)).as_bytes(), limits=limits)
+    assert any(f"raise limits.{setting}" in each for each in found.values() if isinstance(each, str))
+
+
+def test_a_log_with_a_colon_is_no_mail():
+    assert list(read(b"Date: 2026-05-04\nINFO: <a/>\n", record="a")[0].values()) == [b"<a/>"]
+
+
+@pytest.mark.parametrize(
+    ("file", "name"), [(pdf, "PDF"), (lambda: signed(INVOICE), "PKCS #7"), (lambda: mail().as_bytes(), "MIME")]
+)
+def test_the_broker_names_the_wrapper(file, name):
+    with pytest.raises(EncodingError, match=f"{name} data found, XML expected: unpack it first"):
+        Broker().match(file())
