@@ -178,6 +178,17 @@ def test_subscriptions_see_only_what_is_published_while_they_are_registered() ->
     assert told(broker.advance(at(99))) == [("old", "o"), ("new", "o2")]
 
 
+def test_chains_that_share_a_next_have_the_partners_of_their_own_time(tmp_path: Path) -> None:
+    query = CHANGED + " FOLLOWED BY{b = c, 9} /notice[id->c]"
+    broker = broker_of({"old": query}, lateness=20)
+    broker.publish(doc("t1", 1, "train", id=7, track=1))
+    broker.register("new", query, language="xscl")
+    broker.publish_many(doc(f"t{time}", time, "train", id=7, track=time * 2) for time in (0, 2))
+    assert not broker.advance(at(3))
+    found = told(restarted(broker, tmp_path).publish(doc("n", 3, "notice", id=7)))
+    assert found == [("new", "t0", "t2", "n"), ("old", "t0", "t1", "n"), ("old", "t1", "t2", "n")]
+
+
 def test_held_streams_keep_their_deadlines_open() -> None:
     queries = {
         "own": "A/order[id->a] NOT FOLLOWED BY{a = b, 1} B/ship[id->b]",

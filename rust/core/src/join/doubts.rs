@@ -10,8 +10,10 @@ use super::publish::{Failure, Reason};
 use super::state::{Arrived, Settings, State};
 use super::values::key_of;
 use crate::index::bytes::{self, Reader, Writer};
+use crate::xscl::ast::OperatorKind;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Beyond so many doubts, new ones name no values and extend the latest doubt of their subject.
@@ -126,15 +128,15 @@ impl Doubts {
 }
 
 impl State {
-    fn doubt(&mut self, population: &Population, subject: u64, time: i64, is_state: bool) {
+    fn doubt(&mut self, population: &Population, subject: u64, [from, to]: [i64; 2], is_state: bool) {
         if let Some(window) = population.longest_timed_window() {
-            self.doubts.insert(Doubt { subject, from: time, to: time, until: time.saturating_add(window), is_state });
+            self.doubts.insert(Doubt { subject, from, to, until: to.saturating_add(window), is_state });
         }
     }
 
-    fn doubt_downstream(&mut self, population: &Population, reads: &[Read], time: i64, is_state: bool) {
+    fn doubt_downstream(&mut self, population: &Population, reads: &[Read], times: [i64; 2], is_state: bool) {
         for stream in self.flows(population).downstream(reads.iter().cloned()) {
-            self.doubt(population, of_stream(&stream), time, is_state);
+            self.doubt(population, of_stream(&stream), times, is_state);
         }
     }
 
@@ -149,17 +151,22 @@ impl State {
         for tuple in arrived.tuples.iter().filter(|tuple| is_timed(tuple.source)) {
             if self.doubts.all.len() >= PRECISE || tuple.values.is_empty() {
                 let root = names.definition(parts.sources[tuple.source].definitions[0]);
-                self.doubt(population, of_definition(&root), arrived.time, true);
+                self.doubt(population, of_definition(&root), [arrived.time; 2], true);
                 continue;
             }
             for value in &tuple.values {
                 if parts.operands.get(value.operand).is_some_and(|own| !matches!(own.reading, Reading::Measure(_))) {
                     let subject = of_value(&names.operand(value.operand), &key_of(&value.value));
-                    self.doubt(population, subject, arrived.time, true);
+                    self.doubt(population, subject, [arrived.time; 2], true);
                 }
             }
         }
-        self.doubt_downstream(population, &[None, arrived.stream.clone()], arrived.time, true);
+        self.doubt_downstream(
+            population,
+            &[None, arrived.stream.clone()],
+            [arrived.time, arrived.time.max(self.newest)],
+            true,
+        );
     }
 
     /// Notes the pattern nodes that a budget has left out.
@@ -167,24 +174,34 @@ impl State {
         for definition in budget.definitions_left_out() {
             let source = population.parts().definitions.get(definition).map(|definition| definition.key.source);
             if source.is_some_and(|source| population.parts().sources[source].needs_time()) {
-                self.doubt(population, of_definition(&Names::new(population).definition(definition)), time, false);
+                self.doubt(population, of_definition(&Names::new(population).definition(definition)), [time; 2], false);
             }
         }
     }
 
     /// Notes that the streams of undecided subscriptions may lack results.
     pub(super) fn doubt_results(&mut self, population: &Population, failures: &[Failure], time: i64) {
-        let mut streams: BTreeMap<Read, bool> = BTreeMap::new();
+        // For each stream the latest timestamp that a missing result may have, and whether the state was full.
+        let mut streams: BTreeMap<&Arc<str>, (i64, bool)> = BTreeMap::new();
         for failure in failures.iter().filter(|_| population.publishes()) {
-            if let Reason::Excess(excess) | Reason::Undecided(excess) = &failure.error
-                && let Some(stream) = population.find(&failure.subscription_id).and_then(|own| own.publish.clone())
-            {
-                streams.insert(Some(stream), matches!(excess, Excess::State(_)));
+            let Some(subscription) = population.find(&failure.subscription_id) else { continue };
+            let last = &population.queries()[subscription.last_step()].key;
+            let (excess, to) = match &failure.error {
+                Reason::Undecided(excess) => (excess, time),
+                Reason::Excess(excess) if last.kind == OperatorKind::Absence => {
+                    (excess, time.max(self.newest).saturating_add(last.window))
+                }
+                Reason::Excess(excess) => (excess, time.max(self.newest)),
+                Reason::Result(_) => continue,
+            };
+            if let Some(stream) = &subscription.publish {
+                let known = streams.entry(stream).or_insert((to, matches!(excess, Excess::State(_))));
+                known.0 = known.0.max(to);
             }
         }
-        for (read, is_state) in streams {
-            read.iter().for_each(|stream| self.doubt(population, of_stream(stream), time, is_state));
-            self.doubt_downstream(population, &[read], time, is_state);
+        for (stream, (to, is_state)) in streams {
+            self.doubt(population, of_stream(stream), [time, to], is_state);
+            self.doubt_downstream(population, &[Some(stream.clone())], [time, to], is_state);
         }
     }
 }

@@ -53,7 +53,8 @@ impl<'p> Joining<'p> {
 pub(super) struct Link {
     source: SourceId,
     parts: SmallVec<[Part; 1]>,
-    version: u64,
+    pub(super) version: u64,
+    pub(super) since: u64,
     time: i64,
     bindings: Vec<Binding>,
     cells: Vec<Cell>,
@@ -74,6 +75,7 @@ impl Link {
             source,
             parts,
             version: left.version.min(right.version),
+            since: left.since,
             time: left.time.max(right.time),
             bindings,
             cells,
@@ -150,8 +152,8 @@ impl State {
 
     /// Makes a tuple of a link, if the state has room for it.
     fn add_link(&mut self, run: &mut Joining<'_>, link: Link) {
-        let Link { source, parts, version, time, bindings, cells } = link;
-        let made = self.found_unit(source, parts, version, time, bindings, cells);
+        let Link { source, parts, version, since, time, bindings, cells } = link;
+        let made = Tuple { since, ..self.found_unit(source, parts, version, time, bindings, cells) };
         let bytes = made.kept_bytes() + run.population.watch_bytes(source);
         if run.budget.state.charge(Payer::Chain(source), bytes as u64) {
             run.waiting.push_back(made);
@@ -408,7 +410,8 @@ impl State {
             FoundDocument { stream, id, time: entry.time, root: part.root, text }
         });
         let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
-        Found { query, version, since: 0, due: None, documents: documents.collect(), nodes }
+        let since = tuples().map(|tuple| tuple.since).max().unwrap_or(0);
+        Found { query, version, since, due: None, documents: documents.collect(), nodes }
     }
 
     /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.

@@ -320,10 +320,11 @@ fn within_budget(
             if is_heard {
                 let undecided = budget.undecided(population).into_iter();
                 outcome.failures.extend(undecided.map(|(id, excess)| Failure::new(number, id, excess.into())));
-                if population.has_deadlines() {
-                    state.doubt_left_out(population, &budget, time);
-                    state.doubt_results(population, &outcome.failures, time);
-                }
+            }
+            let is_full = || outcome.refused.iter().any(|(_, refusal)| matches!(refusal, Refusal::Full(_)));
+            if population.has_deadlines() && (is_heard || is_full()) {
+                state.doubt_left_out(population, &budget, time);
+                state.doubt_results(population, &outcome.failures, time);
             }
             state.commit(population);
             return outcome;

@@ -34,6 +34,8 @@ const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
 const DOUBTS: u32 = 2;
+/// The tuples whose [`Tuple::since`] is not zero.
+const SINCE: u32 = 4;
 
 /// The witnesses of a document; definitions are named by their numbers in the population.
 pub fn encode_witnesses(witnesses: &Witnesses<'_>) -> Vec<u8> {
@@ -175,9 +177,13 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     let kept: Vec<(i64, TupleId, &Tuple)> =
         state.kept().filter(|(.., tuple)| parts.sources.get(tuple.source).is_some()).collect();
     body.length(kept.len());
-    let mut tuples = vec![None; state.tuples.bound()];
+    let (mut tuples, mut since) = (vec![None; state.tuples.bound()], Writer::default());
     for (number, (until, id, tuple)) in (0..).zip(kept) {
         tuples[id as usize] = Some(number);
+        if tuple.since > 0 {
+            since.small(number);
+            since.large(tuple.since);
+        }
         body.small(sources.number(tuple.source));
         body.large(tuple.version);
         body.signed(tuple.time);
@@ -213,7 +219,8 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
     });
     state.doubts.iter().for_each(|doubt| doubt.write(&mut sections[1].1));
     let mut magic = WITHOUT_SECTIONS;
-    for (tag, section) in sections.into_iter().filter(|(_, section)| !section.bytes.is_empty()) {
+    for (tag, section) in sections.into_iter().chain([(SINCE, since)]).filter(|(_, section)| !section.bytes.is_empty())
+    {
         magic = MAGIC;
         body.small(tag);
         body.block(&section.bytes);
@@ -429,6 +436,13 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
         let (tag, section) = (reader.small()?, &mut Reader::new(reader.block()?));
         match tag {
             WATCHES => state.read_watches(section, number)?,
+            SINCE => {
+                while !section.is_empty() {
+                    if let (Some(tuple), since) = (number(Numbered::Tuple, section.small()?), section.large()?) {
+                        state.tuples[tuple].since = since;
+                    }
+                }
+            }
             DOUBTS => {
                 while !section.is_empty() {
                     state.doubts.insert(Doubt::read(section)?);

@@ -87,6 +87,9 @@ pub struct Tuple {
     pub class: ClassId,
     /// The version of the population by which its oldest document was taken apart.
     pub version: u64,
+    /// It is only for subscriptions of this version or a later one: older ones have seen a nearer partner for a `NEXT`
+    /// in its chain.
+    pub since: u64,
     /// The latest timestamp of its documents.
     pub time: i64,
     /// Which tuple in a row it is, to tell it from another of its number.

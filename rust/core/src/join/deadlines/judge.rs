@@ -161,6 +161,7 @@ impl State {
 
     fn report(&mut self, population: &Population, left: TupleId, due: i64, hit: Hit, fired: &mut Fired) {
         let Hit { member, right, nodes, since } = hit;
+        let since = since.max(self.tuples[left].since);
         let query = &population.queries()[member.query];
         let sides = [Some(&self.tuples[left]), right.map(|right| &self.tuples[right])];
         let mut newest = u64::MAX;
@@ -174,7 +175,9 @@ impl State {
         }
         match (query.found, sides) {
             (Some(source), [Some(left), Some(right)]) if member.is_link => {
-                fired.links.push(Link::new(population, query, source, left, right, &nodes));
+                let mut link = Link::new(population, query, source, left, right, &nodes);
+                (link.version, link.since) = (link.version.min(newest), since);
+                fired.links.push(link);
             }
             _ => {
                 let found = self.found(member.query, sides, nodes);
@@ -200,7 +203,7 @@ impl State {
             let all = member.is_link.then(|| population.subscriptions().iter()).into_iter().flatten();
             let chains = all.map(|(_, chain)| chain).filter(|chain| chain.steps.contains(&member.query));
             for subscription in own.map(|number| &population.subscriptions()[*number]).chain(chains) {
-                if (*since..=self.tuples[left].version).contains(&subscription.since) {
+                if (self.tuples[left].since.max(*since)..=self.tuples[left].version).contains(&subscription.since) {
                     failed.insert(subscription.id.clone(), *excess);
                 }
             }

@@ -9,7 +9,7 @@ use crate::index::bytes::{Malformed, Read, Reader};
 use crate::join::parts::SourceId;
 use crate::join::population::Population;
 use crate::join::state::{State, name_hash};
-use crate::join::tuple::{Cell, NOT_POSTED, Part};
+use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use crate::join::values::TupleId;
 use crate::join::witnesses::{Binding, RootText};
 use smallvec::SmallVec;
@@ -43,6 +43,7 @@ pub(super) struct FlatCell<'f> {
 pub(super) struct Flat<'f> {
     pub(super) source: SourceId,
     version: u64,
+    since: u64,
     parts: SmallVec<[FlatPart<'f>; 2]>,
     pub(super) bindings: Vec<Binding>,
     pub(super) cells: SmallVec<[FlatCell<'f>; 4]>,
@@ -92,7 +93,7 @@ fn get_text<'f>(reader: &mut Reader<'f>) -> Read<(u64, &'f str)> {
 impl<'f> Flat<'f> {
     pub(super) fn write(&self) -> Box<[u8]> {
         let mut bytes = Vec::with_capacity(256);
-        let head = [self.source.into(), self.version, self.parts.len() as u64, self.bindings.len() as u64];
+        let head = [self.source.into(), self.version, self.since, self.parts.len() as u64, self.bindings.len() as u64];
         head.into_iter().for_each(|number| put(&mut bytes, number));
         for FlatPart { stream, id, time, root, text } in &self.parts {
             put_tagged(&mut bytes, stream.is_some().into(), stream.unwrap_or_default().as_bytes());
@@ -114,8 +115,10 @@ impl<'f> Flat<'f> {
 
     pub(super) fn read(bytes: &'f [u8]) -> Read<Flat<'f>> {
         let reader = &mut Reader::new(bytes);
-        let (source, version, parts, bindings) = (get_small(reader)?, get(reader)?, get(reader)?, get(reader)?);
-        let mut flat = Flat { source, version, parts: SmallVec::new(), bindings: Vec::new(), cells: SmallVec::new() };
+        let (source, version, since) = (get_small(reader)?, get(reader)?, get(reader)?);
+        let (parts, bindings) = (get(reader)?, get(reader)?);
+        let mut flat =
+            Flat { source, version, since, parts: SmallVec::new(), bindings: Vec::new(), cells: SmallVec::new() };
         for _ in 0..parts {
             let ((has_stream, stream), (_, id)) = (get_text(reader)?, get_text(reader)?);
             let (time, root, (tag, xml)) = (reader.signed()?, get_small(reader)?, get_text(reader)?);
@@ -208,7 +211,8 @@ impl State {
             key: self.values.key(value),
         });
         let (source, version, bindings) = (tuple.source, tuple.version, tuple.bindings.to_vec());
-        let flat = Flat { source, version, parts: parts.collect(), bindings, cells: cells.collect() };
+        let flat =
+            Flat { source, version, since: tuple.since, parts: parts.collect(), bindings, cells: cells.collect() };
         self.watches.all[id].packed = self.watches.packed.add(id, &flat);
         drop(flat);
         self.watches.detach(id);
@@ -221,7 +225,7 @@ impl State {
         if bytes.is_empty() {
             return self.watches.all[id].left;
         }
-        let Flat { source, version, parts, bindings, cells } = self.watches.packed.remove(id, &bytes);
+        let Flat { source, version, since, parts, bindings, cells } = self.watches.packed.remove(id, &bytes);
         let time = parts.iter().map(|part| part.time).fold(i64::MIN, i64::max);
         let parts = parts.into_iter().map(|FlatPart { stream, id, time, root, text }| Part {
             document: self.find_or_enter(stream, id, time),
@@ -237,7 +241,7 @@ impl State {
             place: NOT_POSTED,
         });
         let cells = cells.collect();
-        let tuple = self.restored(population, source, version, time, parts, bindings, cells);
+        let tuple = Tuple { since, ..self.restored(population, source, version, time, parts, bindings, cells) };
         let left = self.keep_until(population, tuple, i64::MAX);
         self.watches.attach(id, left);
         self.watches.hold_outlived(left);

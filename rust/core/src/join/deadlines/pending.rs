@@ -28,7 +28,8 @@ impl State {
             for id in ids {
                 self.unpack(population, id);
                 let watch = &self.watches.all[id];
-                for due in self.due_times(watch, query.key.window) {
+                let is_own = self.tuples[watch.left].since <= subscription.since;
+                for due in self.due_times(watch, query.key.window).into_iter().filter(|_| is_own) {
                     for hit in self.judge(population, &shape, watch, due).hits {
                         let parts = [watch.left].into_iter().chain(hit.right).flat_map(|id| &self.tuples[id].parts);
                         let documents = parts.map(|part| self.documents[part.document].id.clone()).collect();

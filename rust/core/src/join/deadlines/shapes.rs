@@ -11,10 +11,12 @@ use crate::join::query::QueryKey;
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
-/// A query, for those of its subscriptions that were registered with one version, or for the chains that go on with it.
+/// A query, for its subscriptions or for the chains that go on with it. A shape has it once for each version with which
+/// these were registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Member {
     pub(super) query: QueryId,
@@ -85,6 +87,12 @@ fn key_operands(population: &Population, key: &QueryKey, is_left: bool) -> Vec<O
     edges.map(|edge| if is_left { edge.left } else { edge.right }).collect()
 }
 
+/// The queries that chains go on with, each with the versions of these chains.
+fn chain_versions(population: &Population) -> BTreeSet<(QueryId, u64)> {
+    let chains = population.subscriptions().iter().map(|(_, own)| (&own.steps[..own.steps.len() - 1], own.since));
+    chains.flat_map(|(steps, since)| steps.iter().map(move |step| (*step, since))).collect()
+}
+
 /// What a left tuple is watched for: tuples of a source, as partners of one operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Awaited {
@@ -114,6 +122,7 @@ impl TimedReaders {
         let mut readers = TimedReaders { shapes: BTreeMap::new(), keys: Default::default(), longest: 0 };
         let mut numbers: HashMap<_, usize, FixedState> = HashMap::default();
         let mut groups: Vec<Vec<(Member, u64)>> = Vec::new();
+        let chains = LazyCell::new(|| chain_versions(population));
         for id in population.parts().sources[source].timed.iter().copied() {
             let query = &population.queries()[id];
             let key = &query.key;
@@ -134,7 +143,8 @@ impl TimedReaders {
                 let all = query.subscriptions.iter().map(|number| population.subscriptions()[*number].since);
                 let versions: BTreeSet<u64> = all.collect();
                 groups[number].extend(versions.into_iter().map(|since| (Member { query: id, is_link: false }, since)));
-                groups[number].extend(query.found.map(|_| (Member { query: id, is_link: true }, query.since)));
+                let links = query.found.into_iter().flat_map(|_| chains.range((id, 0)..=(id, u64::MAX)));
+                groups[number].extend(links.map(|(_, since)| (Member { query: id, is_link: true }, *since)));
             }
         }
         for members in groups.iter().filter(|members| !members.is_empty()) {
