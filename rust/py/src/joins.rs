@@ -58,11 +58,13 @@ impl From<&Refusal> for Fields {
 impl From<&Reason> for Fields {
     fn from(reason: &Reason) -> Fields {
         match reason {
-            Reason::Result(error) => error.clone().into(),
-            Reason::Excess(Excess::State(_)) | Reason::Undecided(Excess::State(_)) => {
-                Fields::new("state_limit", reason.to_string())
+            Reason::Result(error) | Reason::Summand(error) => error.clone().into(),
+            Reason::Excess(Excess::State(_))
+            | Reason::Undecided(Excess::State(_))
+            | Reason::Incomplete(Excess::State(_)) => Fields::new("state_limit", reason.to_string()),
+            Reason::Excess(_) | Reason::Undecided(_) | Reason::Incomplete(_) => {
+                Fields::new("cost_limit", reason.to_string())
             }
-            Reason::Excess(_) | Reason::Undecided(_) => Fields::new("cost_limit", reason.to_string()),
         }
     }
 }

@@ -9,6 +9,7 @@ use super::conditions::FormId;
 use super::parts::{DefinitionId, EdgeId, QueryId, SourceId, SourceKind};
 use super::population::Population;
 use super::query::SubscriptionId;
+use super::totals::Groupings;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use std::sync::Arc;
@@ -24,6 +25,8 @@ pub enum Payer {
     Edges(Arc<[EdgeId]>),
     /// Queries whose conditions have this form.
     Condition(FormId),
+    /// The totals that share their series with this query.
+    Totals(QueryId),
     /// A query.
     Query(QueryId),
     /// A subscription.
@@ -314,6 +317,9 @@ fn leave_out_queries(population: &Population, left_out: &mut HashMap<Payer, Exce
         left_out.extend(queries.into_iter().map(|query| (Payer::Query(query), excess)));
     }
     for (id, query) in population.queries().iter() {
+        if let Some(excess) = left_out.get(&Payer::Totals(id)).copied() {
+            left_out.extend(Groupings::sharing(population, id).iter().map(|total| (Payer::Query(*total), excess)));
+        }
         let nodes = query.left.nodes.iter().chain(&query.right.nodes).map(|node| Payer::Definition(*node));
         let mut needed = nodes.chain(query.key.left.map(Payer::Chain)).chain(query.form.map(Payer::Condition));
         if let Some(excess) = needed.find_map(|payer| left_out.get(&payer).copied()) {

@@ -128,7 +128,7 @@ impl Doubts {
 }
 
 impl State {
-    fn doubt(&mut self, population: &Population, subject: u64, [from, to]: [i64; 2], is_state: bool) {
+    pub(super) fn doubt(&mut self, population: &Population, subject: u64, [from, to]: [i64; 2], is_state: bool) {
         if let Some(window) = population.longest_timed_window() {
             self.doubts.insert(Doubt { subject, from, to, until: to.saturating_add(window), is_state });
         }
@@ -192,7 +192,7 @@ impl State {
                     (excess, time.max(self.newest).saturating_add(last.window))
                 }
                 Reason::Excess(excess) => (excess, time.max(self.newest)),
-                Reason::Result(_) => continue,
+                Reason::Result(_) | Reason::Incomplete(_) | Reason::Summand(_) => continue,
             };
             if let Some(stream) = &subscription.publish {
                 let known = streams.entry(stream).or_insert((to, matches!(excess, Excess::State(_))));

@@ -122,8 +122,15 @@ impl State {
             let payer = Payer::reader(population, witness.source);
             if run.budget.cost.charge(payer, TUPLE + witness.bindings.len() as u64) {
                 let tuple = self.tuple(population, arrived, witness, document, &mut run.budget.cost);
+                run.joined.rows.read(population, self, &tuple, run.budget);
                 run.waiting.push_back(tuple);
             }
+        }
+        let needed = needed + run.joined.rows.most_bytes();
+        if needed > limit {
+            run.waiting.into_iter().for_each(|tuple| self.discard(tuple));
+            self.leave(document);
+            return Err(StateFull { needed, limit });
         }
         let joined = self.join_waiting(run);
         self.leave(document);
@@ -411,7 +418,7 @@ impl State {
         });
         let version = tuples().map(|tuple| tuple.version).min().unwrap_or(0);
         let since = tuples().map(|tuple| tuple.since).max().unwrap_or(0);
-        Found { query, version, since, due: None, documents: documents.collect(), nodes }
+        Found { query, version, since, due: None, documents: documents.collect(), nodes, crossing: None }
     }
 
     /// Gives nodes that satisfy a query to the chains that go on with them and, if `reports`, to its subscriptions.

@@ -41,6 +41,7 @@ pub mod state;
 mod thresholds;
 pub mod time;
 pub mod timers;
+pub mod totals;
 mod trie;
 mod tuple;
 mod upgrade;

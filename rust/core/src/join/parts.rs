@@ -10,6 +10,7 @@ use super::deadlines::TimedReaders;
 use super::paths::PathId;
 use super::query::Way;
 use super::shared::{SharedMap, SharedSlab};
+use super::totals::Groupings;
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -54,6 +55,8 @@ pub struct Source {
     pub singles: Vec<QueryId>,
     /// Totals over it, sorted.
     pub totals: Vec<QueryId>,
+    /// The same by what they add up, once a document has asked for them.
+    pub(super) groupings: OnceLock<Arc<Groupings>>,
     /// Windows of the queries that have it left of an operator, and how often.
     pub left: BTreeMap<i64, u32>,
     /// The same for `JOIN`s that have it right.
@@ -211,6 +214,7 @@ impl Parts {
             free_slots: Vec::new(),
             singles: Vec::new(),
             totals: Vec::new(),
+            groupings: OnceLock::new(),
             left: BTreeMap::new(),
             right: BTreeMap::new(),
             followers: 0,

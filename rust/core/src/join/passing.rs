@@ -46,6 +46,7 @@ pub struct Fired {
 /// document. Among the timers of one due time, those that publish a stream fire before those that read it.
 pub fn pass(population: &Population, state: &mut State, passing: Passing<'_>) -> Outcome {
     let mut outcome = Outcome::default();
+    state.totals.renew(population, &mut state.timers);
     let Some(first) = state.timers.first().filter(|timer| passing.until.fires(*timer)) else { return outcome };
     let mut ranks = Ranks::new(population, state, passing.held);
     let mut due = first.due;
@@ -80,7 +81,7 @@ fn fire_ties(
     let (mut chains, mut unpinned) = (Fired::default(), Vec::new());
     loop {
         state.timers.remove(timer);
-        let mut fired = state.fire(population, timer);
+        let mut fired = state.fire(population, timer, passing.until);
         // What was found refers to these tuples.
         unpinned.append(&mut state.watches.unpinned);
         if !fired.links.is_empty() {
@@ -163,21 +164,26 @@ impl State {
     fn sources_of(&self, task: Task) -> [SourceId; 2] {
         match task {
             Task::Next(watch) | Task::Absence(watch) => self.watched_sources(watch),
-            Task::Total(_) => unreachable!("no total sets a timer"),
+            Task::Total(series) => [self.totals.source(series); 2],
         }
     }
 
     /// Runs the task of a timer that has been removed.
-    fn fire(&mut self, population: &Population, timer: Timer) -> Fired {
+    fn fire(&mut self, population: &Population, timer: Timer, until: Until) -> Fired {
         match timer.task() {
             Task::Next(watch) | Task::Absence(watch) => self.wake(population, watch),
-            Task::Total(_) => unreachable!("no total sets a timer"),
+            Task::Total(series) => {
+                self.judge_total(population, series, timer.due, matches!(until, Until::Watermark(_)))
+            }
         }
     }
 
     /// What a subscription waits for: how many things, and the first `limit` of them, earliest first.
     pub fn pending(&mut self, population: &Population, subscription_id: &str, limit: usize) -> (usize, Vec<Pending>) {
         let Some(subscription) = population.find(subscription_id) else { return (0, Vec::new()) };
+        if subscription.total.is_some() {
+            return self.pending_totals(population, subscription, limit);
+        }
         self.watched_for(population, subscription, limit)
     }
 }

@@ -237,11 +237,13 @@ impl Population {
         Some(source.by_shapes.get_or_init(|| Arc::new(TimedReaders::new(self, id))))
     }
 
-    /// Has the shapes of some queries made again, because their subscriptions change.
+    /// Has the shapes and groupings of some queries made again, because their subscriptions change.
     fn forget_shapes(&mut self, queries: &[QueryId]) {
         for key in queries.iter().map(|id| &self.queries[*id].key) {
             if let Some(left) = key.left.filter(|_| key.needs_time()) {
                 self.parts.sources[left].by_shapes.take();
+            } else if key.total.is_some() {
+                self.parts.sources[key.right].groupings.take();
             }
         }
     }

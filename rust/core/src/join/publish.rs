@@ -10,6 +10,7 @@ use super::results::{Kind, Notification, READ_BYTES, Results, hexadecimal, notif
 use super::state::{Admission, Arrived, Found, Joined, Settings, State, StateFull, stamped};
 use super::time::{MOMENTS, duration, written};
 use super::timers::Until;
+use super::totals::Rows;
 use super::witnesses::{Published, Witnesses, derived_witnesses};
 use crate::document::parse_str;
 use crate::transform::error::TransformError;
@@ -106,6 +107,15 @@ pub enum Reason {
          partner met a limit ({}); raise that limit", .0.setting()
     )]
     Undecided(Excess),
+    /// A total has crossed its threshold, but a limit may have hidden a document of its window.
+    #[error(
+        "the total that this document takes past its threshold may be incomplete, because a document in its window met \
+         a limit ({}); raise that limit", .0.setting()
+    )]
+    Incomplete(Excess),
+    /// A value cannot be added to a sum.
+    #[error(transparent)]
+    Summand(TransformError),
 }
 
 /// A subscription that failed on a document.
@@ -309,13 +319,14 @@ fn within_budget(
             shared: HashMap::default(),
             outcome: Outcome::default(),
             derived: VecDeque::new(),
+            rows: Vec::new(),
         };
         let is_heard = first(&mut hearing);
         while let Some(next) = hearing.derived.pop_front() {
             hearing.hear_derived(&next);
             hearing.outcome.derived.push((number, Derived { is_first: hearing.outcome.derived.is_empty(), ..next }));
         }
-        let mut outcome = hearing.outcome;
+        let Hearing { mut outcome, rows, .. } = hearing;
         if budget.settle(population) {
             if is_heard {
                 let undecided = budget.undecided(population).into_iter();
@@ -327,6 +338,7 @@ fn within_budget(
                 state.doubt_results(population, &outcome.failures, time);
             }
             state.commit(population);
+            rows.into_iter().for_each(|rows| outcome.failures.extend(state.count(population, rows, number)));
             return outcome;
         }
         state.undo(mark);
@@ -367,6 +379,8 @@ struct Hearing<'h> {
     outcome: Outcome,
     /// Results that are documents and have not been heard yet.
     derived: VecDeque<Derived>,
+    /// What the documents that were heard add to totals.
+    rows: Vec<Rows>,
 }
 
 impl Hearing<'_> {
@@ -412,6 +426,7 @@ impl Hearing<'_> {
             }
         };
         self.add(&joined);
+        self.rows.extend(Some(joined.rows).filter(|rows| !rows.is_empty()));
         true
     }
 
@@ -438,9 +453,9 @@ impl Hearing<'_> {
             if self.budget.cost.is_spent() {
                 return;
             }
-            let length: usize = found.documents.iter().map(|document| NAME_BYTES + document.id.len()).sum();
+            let length: usize = found.named_documents().iter().map(|document| NAME_BYTES + document.id.len()).sum();
             let (mut bytes, mut cost) =
-                (NOTIFICATION_BYTES + length, NOTIFICATION + BLOCK * found.documents.len() as u64);
+                (NOTIFICATION_BYTES + length, NOTIFICATION + BLOCK * found.named_documents().len() as u64);
             let askers = askers.entry(found.query).or_insert_with(|| {
                 (bytes, cost) = (bytes.saturating_sub(FREE_BYTES), 0);
                 self.askers(found.query)
@@ -478,8 +493,11 @@ impl Hearing<'_> {
             let mut firsts: HashMap<Vec<u8>, usize, FixedState> = HashMap::default();
             for at in 0..askers.len() {
                 let subscription = &population.subscriptions()[askers[at].number];
-                let asked =
-                    if matches!(subscription.shape, Shape::Roots) { Vec::new() } else { subscription.identity() };
+                let asked = if matches!(subscription.shape, Shape::Roots) && subscription.total.is_none() {
+                    Vec::new()
+                } else {
+                    subscription.identity()
+                };
                 let first = *firsts.entry(asked).or_insert(at);
                 if first != at {
                     let number = askers[first].number;
@@ -550,12 +568,12 @@ impl Hearing<'_> {
         }
         let notification = Notification {
             subscription_id: subscription.id.clone(),
-            documents: found.documents.iter().map(|document| document.id.clone()).collect(),
+            documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
             notification_id: name,
             nodes: found.nodes.to_vec(),
             result: text.filter(|_| wants_results),
             time,
-            kind: if found.due.is_some() { Kind::Absence } else { Kind::Match },
+            kind: Kind::of(found),
         };
         self.outcome.notifications.push((self.number, notification));
     }

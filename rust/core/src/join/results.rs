@@ -4,6 +4,7 @@ use super::budget::{Budget, Payer};
 use super::query::{Shape, Subscription};
 use super::state::{Found, FoundDocument};
 use crate::document::{Document, Limits, NodeId, Serializer, parse_str};
+use crate::library::{Atomic, Item};
 use crate::transform::construct::{Builder, write};
 use crate::transform::error::TransformError;
 use crate::transform::evaluate::Evaluator;
@@ -28,6 +29,14 @@ pub enum Kind {
 }
 
 impl Kind {
+    pub(super) fn of(found: &Found) -> Kind {
+        match (&found.crossing, found.due) {
+            (Some(_), _) => Kind::Total,
+            (None, Some(_)) => Kind::Absence,
+            (None, None) => Kind::Match,
+        }
+    }
+
     /// The name that users see.
     pub fn name(self) -> &'static str {
         match self {
@@ -61,7 +70,7 @@ pub struct Notification {
 ///
 /// BLAKE2b with 128 bits over the subscription's id, and for each block stream, document id and timestamp, then the
 /// nodes. Texts come after their length in bytes; a document without stream has the length 2⁶⁴ − 1 for it. Numbers
-/// have 8 bytes, little endian.
+/// have 8 bytes, little endian. A total has the values of its keys and its timestamp in place of blocks and nodes.
 pub fn notification_id(subscription_id: &str, found: &Found) -> [u8; 16] {
     let mut digest = Blake2b::<U16>::new();
     let text = |digest: &mut Blake2b<U16>, text: &str| {
@@ -69,6 +78,10 @@ pub fn notification_id(subscription_id: &str, found: &Found) -> [u8; 16] {
         digest.update(text.as_bytes());
     };
     text(&mut digest, subscription_id);
+    if let Some((crossing, time)) = found.crossing.as_ref().zip(found.due) {
+        crossing.keys().for_each(|key| text(&mut digest, key));
+        digest.update(time.to_le_bytes());
+    }
     for document in &found.documents {
         match &document.stream {
             Some(stream) => text(&mut digest, stream),
@@ -117,12 +130,23 @@ impl Results {
         payer: &Payer,
     ) -> Result<Option<String>, TransformError> {
         let texts = || found.documents.iter().filter_map(|document| document.text.as_ref());
-        match &subscription.shape {
-            Shape::Roots => {
+        let mut is_paid = |length: usize| {
+            budget.output.charge(payer.clone(), length as u64)
+                && budget.cost.charge(payer.clone(), (length / COPIED_BYTES) as u64)
+        };
+        match (&subscription.shape, found.crossing.as_ref().zip(subscription.total.as_ref())) {
+            (Shape::Roots, Some((crossing, names))) => {
+                Ok(Some(crossing.result(names)).filter(|out| is_paid(out.len())))
+            }
+            (Shape::Constructed { constructor, .. }, Some((crossing, names))) => {
+                let Some(document) = self.read(found, budget, payer)? else { return Ok(None) };
+                let values =
+                    crossing.selected(names).into_iter().map(|text| Item::Atomic(Atomic::Untyped(text.into())));
+                constructed(constructor, document, values, budget, payer)
+            }
+            (Shape::Roots, None) => {
                 let length = texts().map(|text| text.xml.len()).sum::<usize>() + 2 * RESULT.len() + 5;
-                if !budget.output.charge(payer.clone(), length as u64)
-                    || !budget.cost.charge(payer.clone(), (length / COPIED_BYTES) as u64)
-                {
+                if !is_paid(length) {
                     return Ok(None);
                 }
                 let mut out = String::with_capacity(length);
@@ -131,7 +155,7 @@ impl Results {
                 out.extend(["</", RESULT, ">"]);
                 Ok(Some(out))
             }
-            Shape::Constructed { constructor, blocks } => {
+            (Shape::Constructed { constructor, blocks }, None) => {
                 let Some(document) = self.read(found, budget, payer)? else { return Ok(None) };
                 let roots: SmallVec<[NodeId; 4]> = document.children(document.root_element()).collect();
                 let nodes = found.nodes.iter().zip(blocks).map(|(node, block)| {
@@ -149,7 +173,7 @@ impl Results {
                         "the restored join state lacks a node of this result".to_owned(),
                     )
                 })?;
-                constructed(constructor, document, &nodes, budget, payer)
+                constructed(constructor, document, nodes.into_iter().map(Item::Node), budget, payer)
             }
         }
     }
@@ -195,14 +219,14 @@ pub(super) fn own_limits() -> Limits {
 fn constructed(
     constructor: &Standalone,
     document: &Document,
-    nodes: &[NodeId],
+    variables: impl Iterator<Item = Item<'static>>,
     budget: &mut Budget,
     payer: &Payer,
 ) -> Result<Option<String>, TransformError> {
     let symbols = DocumentSymbols::new(document, &constructor.symbols);
     let mut evaluator = Evaluator::new(document, &symbols, budget.cost.left(payer));
-    for (slot, node) in (0..).zip(nodes) {
-        evaluator.bind(slot, *node);
+    for (slot, item) in (0..).zip(variables) {
+        evaluator.bind_item(slot, item);
     }
     let mut builder = Builder::new(document);
     let emitted = evaluator.emit(&constructor.program, &mut builder);

@@ -34,6 +34,7 @@ const CHECKSUM_BYTES: usize = 16;
 /// The tags of sections.
 const WATCHES: u32 = 1;
 const DOUBTS: u32 = 2;
+const TOTALS: u32 = 3;
 /// The tuples whose [`Tuple::since`] is not zero.
 const SINCE: u32 = 4;
 
@@ -210,7 +211,8 @@ pub fn save(state: &State, population: &Population) -> Vec<u8> {
             body.small(values.number(cell.value));
         }
     }
-    let mut sections = [(WATCHES, Writer::default()), (DOUBTS, Writer::default())];
+    let mut sections =
+        [(WATCHES, Writer::default()), (DOUBTS, Writer::default()), (TOTALS, state.totals.save(population))];
     state.write_watches(&mut sections[0].1, |kind, id| match kind {
         Numbered::Tuple => tuples[id as usize],
         Numbered::Source => parts.sources.get(id).map(|_| sources.number(id)),
@@ -448,6 +450,7 @@ pub fn restore(state: &mut State, population: &mut Population, bytes: &[u8]) -> 
                     state.doubts.insert(Doubt::read(section)?);
                 }
             }
+            TOTALS => state.totals.restore(population, section, &mut state.timers)?,
             _ => return Err(Malformed("it has a section of an unknown kind").into()),
         }
     }

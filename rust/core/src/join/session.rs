@@ -110,7 +110,7 @@ impl Figures {
         let [documents, tuples, values, classes] = state.sizes();
         let decisions = state.decisions();
         let (sets, decided) = decisions.counts();
-        let counts = vec![
+        let mut counts = vec![
             ("join_documents", counters.documents),
             ("join_late_documents", counters.late),
             ("join_repetitions", counters.repetitions),
@@ -130,6 +130,7 @@ impl Figures {
             ("join_decision_misses", decisions.misses),
             ("join_decision_clears", decisions.clears),
         ];
+        counts.extend(state.totals.counts());
         let next_deadline = state.timers().first().map(|timer| timer.due);
         Figures { watermark: state.watermark(), clock: state.clock(), next_deadline, counts }
     }

@@ -12,6 +12,7 @@ use super::population::Population;
 use super::sets::{Classes, Decisions};
 use super::slab::Slab;
 use super::timers::Timers;
+use super::totals::{Crossing, Ledger, Rows};
 use super::tuple::{Cell, DocumentEntry, DocumentId, Head, NOT_POSTED, Part, Tuple};
 use super::values::{Posting, TupleId, ValueId, Values, kept_length};
 use super::witnesses::{Binding, RootText, UnitWitness, Witness};
@@ -117,6 +118,15 @@ pub struct Found {
     pub documents: SmallVec<[FoundDocument; 2]>,
     /// The nodes that the query gives out.
     pub nodes: Given,
+    /// What a total has found, in place of documents and nodes.
+    pub crossing: Option<Arc<Crossing>>,
+}
+
+impl Found {
+    /// The documents that its notifications name.
+    pub fn named_documents(&self) -> &[FoundDocument] {
+        self.crossing.as_ref().map_or(&self.documents[..], |crossing| &crossing.documents[..])
+    }
 }
 
 /// What a document joins with.
@@ -130,6 +140,8 @@ pub struct Joined {
     pub count: u64,
     /// Results that were not only counted.
     pub found: Vec<Found>,
+    /// What the document adds to totals, once it cannot be undone any more.
+    pub rows: Rows,
 }
 
 /// Counters of a state.
@@ -175,6 +187,7 @@ pub struct State {
     pub(super) flows: Arc<Flows>,
     pub(super) watches: Watches,
     pub(super) doubts: Doubts,
+    pub(super) totals: Ledger,
     expiry: BinaryHeap<Reverse<(i64, TupleId, u64)>>,
     /// Documents that are not late when they come again.
     seen: BTreeSet<(i64, Name)>,
@@ -220,6 +233,7 @@ impl State {
             flows: Arc::default(),
             watches: Watches::default(),
             doubts: Doubts::default(),
+            totals: Ledger::default(),
             expiry: BinaryHeap::new(),
             seen: BTreeSet::new(),
             clock: None,
@@ -270,7 +284,7 @@ impl State {
 
     /// What the state takes, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.tuple_bytes() + self.timers.memory_bytes() + self.watches.memory_bytes()
+        self.tuple_bytes() + self.timers.memory_bytes() + self.watches.memory_bytes() + self.totals.memory_bytes()
     }
 
     /// What the tuples take with their documents and values.
@@ -372,6 +386,7 @@ impl State {
         }
         self.end_watches(watermark);
         self.doubts.expire(watermark);
+        self.totals.expire(watermark, &mut self.timers);
     }
 
     /// The largest timestamp of a document, as far as it had come.

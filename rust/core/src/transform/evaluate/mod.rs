@@ -82,7 +82,12 @@ impl<'a> Evaluator<'a> {
 
     /// Binds a variable to a node.
     pub fn bind(&mut self, slot: u32, node: NodeId) {
-        self.cells.bind(slot, Ok(Sequence::from_buf([Item::Node(node)])));
+        self.bind_item(slot, Item::Node(node));
+    }
+
+    /// Binds a variable to one item.
+    pub fn bind_item(&mut self, slot: u32, item: Item<'a>) {
+        self.cells.bind(slot, Ok(Sequence::from_buf([item])));
     }
 
     /// An outcome of the library as one of a transformation.

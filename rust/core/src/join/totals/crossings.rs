@@ -1,0 +1,152 @@
+//! Which of many thresholds, each with a window, the rows of one timestamp cross.
+//!
+//! The windows are the leaves of a merge sort tree: each node lists the thresholds below it in order. The totals of a
+//! node's shortest and longest window bound those of all its windows, and a binary search finds the thresholds between
+//! these bounds. The search ends at a node that has none, or whose windows all hold the same values.
+
+use super::amount::{Amount, Decimal};
+use super::step::Step;
+use crate::join::parts::QueryId;
+use std::ops::Range;
+
+/// What some subscriptions ask of a series. Equal conditions always have the same answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Condition {
+    /// In microseconds; `i64::MAX` has no end.
+    pub(super) window: i64,
+    /// The version since which the subscriptions are registered.
+    pub(super) since: u64,
+    /// The smallest total that satisfies the comparison.
+    pub(super) least: Amount,
+}
+
+#[derive(Debug)]
+struct Node {
+    /// The shortest and the longest window below the node.
+    windows: (i64, i64),
+    /// The smallest and the largest version.
+    since: (u64, u64),
+    /// Its part of [`Thresholds::ranks`].
+    ranks: Range<usize>,
+    /// None in a leaf, which has one window and one version.
+    children: Option<[usize; 2]>,
+}
+
+/// The conditions on the series of one grouping, of which there is at least one.
+#[derive(Debug)]
+pub(super) struct Thresholds {
+    /// Sorted by threshold.
+    conditions: Vec<(Condition, QueryId)>,
+    /// For each node, sorted positions in `conditions`.
+    ranks: Vec<u32>,
+    /// The root is the last.
+    nodes: Vec<Node>,
+}
+
+/// A condition that holds with the rows of a timestamp, and not without them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Crossed {
+    pub(super) condition: Condition,
+    pub(super) query: QueryId,
+    pub(super) total: Decimal,
+    /// The versions of one query have consecutive ranks.
+    pub(super) rank: u32,
+}
+
+impl Thresholds {
+    pub(super) fn new(mut conditions: Vec<(Condition, QueryId)>) -> Thresholds {
+        conditions.sort_unstable_by_key(|(condition, query)| (condition.least, *query, condition.since));
+        conditions.dedup();
+        let ranked = conditions.iter().zip(0..).map(|((one, _), rank)| (one.window, one.since, rank));
+        let mut ranked: Vec<(i64, u64, u32)> = ranked.collect();
+        ranked.sort_unstable();
+        let leaves: Vec<_> = ranked.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).collect();
+        let mut thresholds = Thresholds { conditions, ranks: Vec::new(), nodes: Vec::new() };
+        thresholds.build(&leaves);
+        thresholds
+    }
+
+    /// Adds the node of some leaves after the nodes below it; gives its number.
+    fn build(&mut self, leaves: &[&[(i64, u64, u32)]]) -> usize {
+        let node = if let [leaf] = leaves {
+            let ((window, since, _), start) = (leaf[0], self.ranks.len());
+            self.ranks.extend(leaf.iter().map(|(.., rank)| *rank));
+            Node { windows: (window, window), since: (since, since), ranks: start..self.ranks.len(), children: None }
+        } else {
+            let (shorter, longer) = leaves.split_at(leaves.len() / 2);
+            let children = [self.build(shorter), self.build(longer)];
+            let ([shorter, longer], start) = (children.map(|child| &self.nodes[child]), self.ranks.len());
+            self.ranks.extend_from_within(shorter.ranks.clone());
+            self.ranks.extend_from_within(longer.ranks.clone());
+            // The stable sort merges two sorted runs in linear time.
+            self.ranks[start..].sort();
+            Node {
+                windows: (shorter.windows.0, longer.windows.1),
+                since: (shorter.since.0.min(longer.since.0), shorter.since.1.max(longer.since.1)),
+                ranks: start..self.ranks.len(),
+                children: Some(children),
+            }
+        };
+        self.nodes.push(node);
+        self.nodes.len() - 1
+    }
+
+    fn root(&self) -> &Node {
+        &self.nodes[self.nodes.len() - 1]
+    }
+
+    pub(super) fn longest_window(&self) -> i64 {
+        self.root().windows.1
+    }
+
+    /// The version of the oldest subscription.
+    pub(super) fn since(&self) -> u64 {
+        self.root().since.0
+    }
+
+    /// Adds the conditions that a step crosses; gives the number of nodes that were visited.
+    pub(super) fn find(&self, step: &Step<'_>, crossed: &mut Vec<Crossed>) -> u64 {
+        self.search(self.root(), step, 0..step.series.len(), crossed)
+    }
+
+    /// The conditions of a node that `before` does not satisfy, and `after` does.
+    fn between(&self, node: &Node, (before, after): (Amount, Amount)) -> &[u32] {
+        let is_reached = |rank: &u32, total: Amount| self.conditions[*rank as usize].0.least <= total;
+        let ranks = &self.ranks[node.ranks.clone()];
+        let above = &ranks[ranks.partition_point(|rank| is_reached(rank, before))..];
+        if above.first().is_none_or(|rank| !is_reached(rank, after)) {
+            return &[];
+        }
+        &above[..above.partition_point(|rank| is_reached(rank, after))]
+    }
+
+    /// All windows of the node start at a position in `within`, or at its end.
+    fn search(&self, node: &Node, step: &Step<'_>, within: Range<usize>, crossed: &mut Vec<Crossed>) -> u64 {
+        if node.since.0 > step.versions.1 {
+            return 1;
+        }
+        let start = |window: i64| step.series.start(step.time.saturating_sub(window), within.clone());
+        let earliest = start(node.windows.1);
+        let starts = earliest..if node.windows.0 == node.windows.1 { earliest } else { start(node.windows.0) };
+        let (disputed, sees_all_rows) = (step.disputed(starts.clone(), node.since), node.since.1 <= step.versions.0);
+        let mut totals = step.bounds(disputed.clone(), sees_all_rows);
+        let mut ranks = self.between(node, totals);
+        if ranks.is_empty() {
+            return 1;
+        }
+        if !disputed.is_empty() || !sees_all_rows {
+            if let Some(children) = node.children {
+                let visited = children.map(|child| self.search(&self.nodes[child], step, starts.clone(), crossed));
+                return 1 + visited[0] + visited[1];
+            }
+            totals = step.totals(disputed.clone(), node.since.0);
+            ranks = self.between(node, totals);
+        }
+        let total = Decimal { amount: totals.1, scale: step.scale(disputed, node.since.0) };
+        crossed.extend(ranks.iter().map(|&rank| {
+            let (condition, query) = self.conditions[rank as usize];
+            Crossed { condition, query, total, rank }
+        }));
+        1
+    }
+}
