@@ -18,6 +18,7 @@ from sardonyx.cli.demo import demo
 from sardonyx.cli.explain import explain
 from sardonyx.cli.index import index
 from sardonyx.cli.match import match
+from sardonyx.cli.publish import publish
 from sardonyx.cli.relational import relational
 from sardonyx.cli.route import route
 from sardonyx.cli.run import run
@@ -76,6 +77,8 @@ def main() -> None:
     """
 
 
-_COMMANDS = (match, explain, check, index, run, archive, relational, route, serve, backup, restore, workload, demo)
+_COMMANDS = (
+    match, explain, check, index, run, archive, relational, route, serve, publish, backup, restore, workload, demo,
+)  # fmt: skip
 for command in _COMMANDS:
     main.add_command(command)

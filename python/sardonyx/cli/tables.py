@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import codecs
 import gzip
 import json
 import os
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import pyarrow as pa
@@ -18,6 +19,12 @@ from sardonyx.model import DeadLetter, Document, parse_time
 _JSON = (".jsonl", ".ndjson", ".jsonl.gz", ".ndjson.gz")
 _ROWS = 256
 """Rows of Parquet that are held at a time."""
+
+
+class RowName(str):
+    """`FILE:ROW`, as the id of a document that has none of its own."""
+
+    __slots__ = ()
 
 
 def holds_many(name: str) -> bool:
@@ -42,6 +49,13 @@ def read_many(name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
         yield DeadLetter.of(MissingPayloadError(str(error), document_id=name))
 
 
+def read_lines(lines: Iterable[bytes], name: str, stream: str | None) -> Iterator[Document | DeadLetter]:
+    """The same for lines that are read as they come, of which each is a JSON object or a whole XML document."""
+    for number, line in enumerate(lines, 1):
+        if text := line.removeprefix(codecs.BOM_UTF8).strip():
+            yield _document(_json(text) if text.startswith(b"{") else {"payload": text}, f"{name}:{number}", stream)
+
+
 def _document(row: Any, place: str, stream: str | None) -> Document | DeadLetter:
     try:
         if isinstance(row, ValueError):
@@ -51,7 +65,8 @@ def _document(row: Any, place: str, stream: str | None) -> Document | DeadLetter
         own, moment = row.get("document_id"), row.get("timestamp")
         if isinstance(moment, str | int | float):
             moment = parse_time(str(moment))
-        return Document(place if own is None else str(own), row["payload"], row.get("stream") or stream, moment)
+        name = RowName(place) if own is None else str(own)
+        return Document(name, row["payload"], row.get("stream") or stream, moment)
     except (TypeError, ValueError) as error:
         return DeadLetter.of(MissingPayloadError(f"not a document: {error}", document_id=place))
 
@@ -61,10 +76,14 @@ def _json_lines(name: str) -> Iterator[tuple[int, Any]]:
     with gzip.open(name) if name.lower().endswith(".gz") else open(name, "rb") as file:
         for number, line in enumerate(file, 1):
             if line.strip():
-                try:
-                    yield number, json.loads(line)
-                except (ValueError, RecursionError) as error:
-                    yield number, ValueError(f"not JSON: {error}")
+                yield number, _json(line)
+
+
+def _json(line: bytes) -> Any:
+    try:
+        return json.loads(line)
+    except (ValueError, RecursionError) as error:
+        return ValueError(f"not JSON: {error}")
 
 
 def _parquet(name: str) -> Iterator[tuple[int, Any]]:

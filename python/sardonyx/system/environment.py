@@ -15,6 +15,8 @@ from sardonyx.errors import SettingsError
 
 __all__ = ["read"]
 
+_OF_COMMANDS = ("SARDONYX_API_KEY", "SARDONYX_URL")
+"""Variables that options of the command line read."""
 
 S = TypeVar("S", bound=BaseModel)
 
@@ -29,7 +31,7 @@ def read(model: type[S], prefix: str, given: Mapping[str, Any]) -> S:
         found = Environment(**given)
     except UnreadableError as error:
         raise SettingsError(f"environment variables {prefix}...: {error}") from None
-    names = sorted(name for name in os.environ if name.upper().startswith(prefix))
+    names = sorted(name for name in os.environ if name.upper().startswith(prefix) and name not in _OF_COMMANDS)
     unknown = [name for name in names if name[len(prefix) :].partition("__")[0].lower() not in model.model_fields]
     log = logging.getLogger("sardonyx")
     if known := [name for name in names if name not in unknown]:

@@ -1,0 +1,39 @@
+"""`Backoff`: how long to wait before something is tried again."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass
+from datetime import timedelta
+
+__all__ = ["Backoff"]
+
+_MOST_DOUBLINGS = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Backoff:
+    """A rule for the delay after consecutive failures. Immutable: the caller counts the failures.
+
+    >>> [Backoff(1, longest=5).seconds(failures) for failures in (1, 2, 3, 4)]
+    [1.0, 2.0, 4.0, 5.0]
+    >>> [Backoff(1, longest=10, is_linear=True).seconds(failures) for failures in (1, 2, 3, 99)]
+    [1.0, 2.0, 3.0, 10.0]
+    >>> Backoff(5).seconds(99)
+    5.0
+    """
+
+    first: float
+    """Seconds after the first failure."""
+    longest: float | None = None
+    """The delay doubles with each further failure, up to so many seconds. None: the delay does not grow."""
+    is_linear: bool = False
+    """Whether the delay grows by `first` instead of doubling."""
+    jitter: tuple[float, float] = (1, 1)
+    """The range of a random factor, so that all who failed together do not come back together."""
+
+    def seconds(self, failures: int = 1, asked: timedelta | None = None) -> float:
+        """The delay after so many failures in a row. A wait that the other side has `asked` for replaces the rule."""
+        growth = failures if self.is_linear else 1 << min(max(failures - 1, 0), _MOST_DOUBLINGS)
+        delay = min(self.first * growth, self.first if self.longest is None else self.longest)
+        return float(asked.total_seconds() if asked else delay) * random.uniform(*self.jitter)  # noqa: S311  no secret

@@ -1,0 +1,133 @@
+"""`sardonyx publish` against a real service."""
+
+import gzip
+import json
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from urllib.request import Request, urlopen
+
+import pytest
+from click.testing import CliRunner
+
+from sardonyx.cli import codes, main
+from tests.service.process import serving
+from tests.support.kafka_admin import until
+
+
+def ask(service, path, body=None):
+    headers = {**service.headers, "Content-Type": "application/json"}
+    request = Request(f"{service.url}/v1/{path}", body and json.dumps(body).encode(), headers, method=body and "PUT")
+    with urlopen(request) as response:
+        return response.read()
+
+
+def stored(service, stream):
+    found = json.loads(ask(service, f"documents?stream={stream}&limit=1000"))[::-1]
+    return {each["document_id"]: ask(service, f"documents/{each['number']}") for each in found}
+
+
+def variables(service):
+    return {"SARDONYX_URL": service.url, "SARDONYX_API_KEY": service.headers["Authorization"].split()[1]}
+
+
+@pytest.fixture(scope="module")
+def service(tmp_path_factory):
+    with serving(tmp_path_factory.mktemp("service"), limits={"request_documents": 8}) as process:
+        ask(process, "subscriptions/big", {"query": "/order[@total > 100]"})
+        yield process
+
+
+@pytest.fixture
+def publish(service, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return lambda *given, **more: CliRunner().invoke(main, ["publish", *given], env=variables(service), **more)
+
+
+def test_files_are_published_in_order_and_a_second_run_repeats_nothing(service, publish):
+    orders = [b"<order total='%d'/>" % total for total in range(90, 110)]
+    Path("dump.gz").write_bytes(gzip.compress(b"<all>%s</all>" % b"".join(orders)))
+    first, second = (publish("--stream", "dump", "--record", "order", "dump.gz") for _ in range(2))
+    assert (first.exit_code, first.stderr) == (0, "20 documents published, 9 notifications; 0 duplicates, 0 refused\n")
+    assert (second.exit_code, second.stderr) == (
+        0,
+        "0 documents published, 0 notifications; 20 duplicates, 0 refused\n",
+    )
+    assert list(stored(service, "dump").values()) == orders
+
+
+def test_a_refused_document_is_named_and_stops_nothing(service, publish):
+    files = {
+        "a.xml": b"\xef\xbb\xbf<a>\r\n\xc3\xa9</a>",
+        "b.xml": b"<b>",
+        "c.xml": b"<?xml version='1.0' encoding='latin1'?><c>\xe9</c>",
+        "d.xml": b"<d>\xe9</d>",
+    }
+    for name, content in files.items():
+        Path(name).write_bytes(content)
+    done = publish("--stream", "files", "--ids", "names", *files)
+    assert done.exit_code == codes.REFUSED
+    assert sorted(re.findall(r"refused: .*?(\w\.xml)", done.stderr)) == ["b.xml", "d.xml"]
+    assert stored(service, "files") == {"a.xml": files["a.xml"], "c.xml": "<?xml version='1.0'?><c>é</c>".encode()}
+
+
+@pytest.mark.parametrize(("ids", "count"), [("content", 2), ("unique", 5)])
+def test_lines_keep_their_own_ids_and_streams(service, publish, ids, count):
+    rows = [{"payload": "<b/>", "document_id": "own"}, {"payload": "<c/>", "stream": f"other-{ids}"}]
+    lines = "\n".join(["<a/>", "", "<a/>", *map(json.dumps, rows), "{broken"])
+    for _ in range(2):
+        assert publish("--stream", ids, "--lines", "--ids", ids, input=lines).exit_code == codes.REFUSED
+    assert len(stored(service, ids)) == count
+    assert stored(service, ids)["own"] == b"<b/>"
+    assert set(stored(service, f"other-{ids}").values()) == {b"<c/>"}
+
+
+def test_a_wrong_key_ends_the_command_at_once(publish):
+    Path("key").write_text("wrong\n")
+    done = publish("--stream", "s", "--key-file", "key", input="<a/>")
+    assert done.exit_code == codes.FAILED
+    assert "(status 401)" in done.stderr
+
+
+def test_the_second_url_is_tried_and_giving_up_names_the_place(service, publish):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        away = ["--stream", "away", "--url", f"http://127.0.0.1:{closed.getsockname()[1]}", "--retry-seconds", "0"]
+        failed, done = publish(*away, input="<a/>"), publish(*away, "--url", f"{service.url}/v1/", input="<a/>")
+    assert failed.exit_code == codes.FAILED
+    assert "Connection refused; - and what follows it may not be published" in failed.stderr
+    assert (done.exit_code, len(stored(service, "away"))) == (0, 1)
+
+
+@pytest.mark.slow
+def test_a_bridge_sends_each_line_at_once_and_outlasts_a_crash_of_the_service(tmp_path):
+    command = [sys.executable, "-m", "sardonyx", "publish", "--stream", "s", "--lines", "--ids", "unique"]
+    pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+    with serving(tmp_path) as first, subprocess.Popen(command, env=os.environ | variables(first), **pipes) as bridge:
+        print("<a/>", file=bridge.stdin, flush=True)
+        until(lambda: stored(first, "s"), "the first line")
+        first.end(signal.SIGKILL)
+        print("<a/>", file=bridge.stdin, flush=True)
+        assert "trying again" in bridge.stderr.readline()
+        with serving(tmp_path, port=int(first.url.rpartition(":")[2])) as second:
+            until(lambda: len(stored(second, "s")) == 2, "the second line")
+            bridge.send_signal(signal.SIGINT)
+            assert bridge.wait(30) == codes.INTERRUPTED
+        assert "Traceback" not in bridge.stderr.read()
+
+
+def test_the_examples_of_the_guide(service, tmp_path, repository):
+    (tmp_path / "inbox").mkdir()
+    for total in (5, 500):
+        (tmp_path / "inbox" / f"{total}.xml").write_text(f"<order total='{total}'/>")
+    page = (repository / "docs" / "guides" / "service-publish-command.md").read_text()
+    examples = re.findall(r"```sh\n(.*?)```\n\n```text\n(.*?)```", page, re.DOTALL)
+    path = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
+    assert len(examples) == 2
+    for script, output in examples:
+        options = {"cwd": tmp_path, "env": os.environ | variables(service) | path, "capture_output": True, "text": True}
+        assert subprocess.run(["bash", "-ec", script], check=True, **options).stderr == output
