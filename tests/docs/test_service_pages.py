@@ -32,7 +32,12 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
 
 @pytest.mark.parametrize(
     ("name", "streams"),
-    [("sources-feeds", ["news"]), ("sources-folders", ["invoices", "papers"]), ("profiles-envelopes", ["invoices"])],
+    [
+        ("sources-feeds", ["news"]),
+        ("sources-records", ["traffic"]),
+        ("sources-folders", ["invoices", "papers"]),
+        ("profiles-envelopes", ["invoices"]),
+    ],
 )
 def test_the_settings_of_each_task_can_be_read(name: str, streams: list[str], repository: Path) -> None:
     texts = re.findall(r"```yaml\n(.*?)```", (repository / "docs" / "guides" / f"{name}.md").read_text(), re.DOTALL)

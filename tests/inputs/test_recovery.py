@@ -40,7 +40,8 @@ def test_sgml_around_the_records():
     filing = (
         b"<SEC-DOCUMENT>1.txt\n<SEC-HEADER>\n<ACCEPTED>2026\nNAME: A & B\n</SEC-HEADER>\n"
         b"<DOCUMENT>\n<TYPE>GRAPHIC\n<TEXT>\nM<?'\"<!]<A\n</TEXT>\n</DOCUMENT>\n"
-        b"<DOCUMENT>\n<TYPE>4\n<TEXT>\n<XML>\n<?xml version='1.0'?>\n%s\n</XML>\n</TEXT>\n</DOCUMENT>\n</SEC-DOCUMENT>\n"
+        b"<DOCUMENT>\n<TYPE>4\n<TEXT>\n<XML>\n<?xml version='1.0'?>\n%s\n</XML>\n"
+        b"</TEXT>\n</DOCUMENT>\n</SEC-DOCUMENT>\n"
     )
     found, (warning,) = read(filing % order(1) + filing % order(2))
     assert found == [1, 2]

@@ -95,8 +95,8 @@ def test_each_mail_of_a_mailbox():
 
 def test_a_multipart_body_without_its_http_header():
     body = (
-        b"--uuid:1\r\nContent-Type: application/xop+xml; charset=UTF-8\r\nContent-Transfer-Encoding: binary\r\n\r\n%s\r\n"
-        b"--uuid:1\r\nContent-Type: image/png\r\n\r\n\x89PNG\r\n--uuid:1--\r\n"
+        b"--uuid:1\r\nContent-Type: application/xop+xml; charset=UTF-8\r\nContent-Transfer-Encoding: binary\r\n"
+        b"\r\n%s\r\n--uuid:1\r\nContent-Type: image/png\r\n\r\n\x89PNG\r\n--uuid:1--\r\n"
     )
     assert read(body % INVOICE) == ({"in!/1.xml": INVOICE}, ["'in!/2' is skipped: it is not XML"])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import gzip
 import shutil
 import sys
 import uuid
@@ -37,7 +38,7 @@ def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @contextmanager
-def reading(folder: Path, cluster: Any, **source: str) -> Iterator[tuple[Service, TestClient]]:
+def reading(folder: Path, cluster: Any, **source: Any) -> Iterator[tuple[Service, TestClient]]:
     streams = {"shop": {"sources": [{"kafka": "main", **source}]}, "alerts": {"profile": "cap"}}
     service = make(folder, kafka={"main": cluster}, streams=streams)
     service.register(Subscription("big", "/order[@total > 100]"))
@@ -235,3 +236,15 @@ def test_two_streams_cannot_share_offsets() -> None:
     stream = {"sources": [{"kafka": "main", "topic": "t", "group": "g"}]}
     with pytest.raises(SettingsError, match="the streams 'a' and 'b' need a group each"):
         ServiceSettings(kafka={"main": {"bootstrap.servers": ""}}, streams={"a": stream, "b": stream})
+
+
+def test_several_topics_with_compressed_batches(tmp_path: Path, cluster: tuple[str, Line]) -> None:
+    admin, topics = Administrator(cluster[0]), [uuid.uuid4().hex for _ in range(2)]
+    for topic in topics:
+        admin.create(topic)
+    admin.send(topics[0], [(None, gzip.compress(b"<all><order total='1'/><order total='2'/></all>"))])
+    admin.send(topics[1], [("b", "<all><order total='3'/></all>")])
+    with reading(tmp_path, admin.cluster, topic=[*topics, "missing"], record="order") as (service, _):
+        until(lambda: len(stored(service)) == 3 and error_of(service), "the records and the error")
+        assert {name for _, name in stored(service)} == {f"{topics[0]}-0-0#0", f"{topics[0]}-0-0#1", "b#0"}
+        assert [each.source_id for each in service.sources() if each.error] == ["kafka:main/missing"]

@@ -18,6 +18,7 @@ from sardonyx import Document
 from sardonyx.errors import SettingsError
 from sardonyx.service import ServiceSettings, outgoing, resolver
 from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, own_network
+from sardonyx.system.tls import ClientCertificate
 from tests.service.clock import SimulatedClock
 from tests.service.conftest import make, soon
 from tests.support.feeds import item, rss, run, serving, stored
@@ -185,6 +186,28 @@ def test_tls_errors_name_their_cause_and_a_ca_file_is_trusted(tls):
                 await fetch(plain.url.replace("http", "https"))
             with pytest.raises(FetchError, match=r"site\.key must hold PEM certificates"):
                 await fetch(site.url, ca_file=key)
+
+    asyncio.run(test())
+
+
+def test_a_client_certificate_is_shown_only_to_the_origin_of_the_feed(tls):
+    context, certificate, key = tls
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.load_verify_locations(certificate)
+
+    async def test():
+        async with serving(ssl=context) as site, serving(ssl=context) as other:
+            site.put("/", "<a/>")
+            site.put("/moved", "", 302, Location=other.url)
+            other.put("/", "<a/>")
+            own = partial(fetch, ca_file=certificate, certificate=ClientCertificate(certificate, key, None))
+            assert (await own(site.url)).payload == b"<a/>"
+            for refused in (partial(fetch, site.url, ca_file=certificate), partial(own, f"{site.url}/moved")):
+                with pytest.raises(FetchError):
+                    await refused()
+            assert not other.asked
+            with pytest.raises(FetchError, match=r"certificate_file .*site\.pem cannot be used"):
+                await own(site.url, certificate=ClientCertificate(certificate, None, None))
 
     asyncio.run(test())
 

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from sardonyx.errors import SettingsError
+from sardonyx.inputs.documents import FileReader
 from sardonyx.profiles import Profile
 from sardonyx.service import Service, ServiceSettings
 from sardonyx.service.connectors import folder as folders
@@ -68,15 +69,15 @@ def test_statements_in_a_zip_get_the_ids_of_their_profile(tmp_path):
     assert [name for name, _ in letters] == ["bank.zip!/2.xml"]
 
 
-@pytest.mark.parametrize("given", [{"folder": "in", "record": "a[1]"}, {"feed": "https://example.org", "record": "a"}])
+@pytest.mark.parametrize("given", [{"folder": "in"}, {"feed": "https://example.org"}])
 def test_a_wrong_record_is_refused_in_the_settings(given):
     with pytest.raises(SettingsError, match="record"):
-        SourceSettings(**given)
+        SourceSettings(**given, record="a[1]")
 
 
 def test_a_file_of_one_document_is_read_once(tmp_path, monkeypatch):
-    reads, items = [], folders.FileReader.items
-    monkeypatch.setattr(folders.FileReader, "items", lambda *given, **more: reads.append(1) or items(*given, **more))
+    reads, items = [], FileReader.items
+    monkeypatch.setattr(FileReader, "items", lambda *given, **more: reads.append(1) or items(*given, **more))
     with watched(tmp_path) as poll:
         assert poll({"a.xml": SHIP}, age=3) == (["a.xml"], [])
     assert len(reads) == 1

@@ -31,7 +31,9 @@ class _Released(Settings, frozen=True):
             return given
         if not isinstance(given, Mapping) or not given.keys() <= cls.model_fields.keys():
             return validate(given)
-        return cls.model_construct(set(given), **vars(validate(cls._effective(given))))
+        checked = validate(cls._effective(given))
+        is_released = not isinstance(getattr(checked, "topic", None), tuple)
+        return cls.model_construct(set(given), **vars(checked)) if is_released else checked
 
     @classmethod
     def _effective(cls, values: Mapping[str, Any]) -> dict[str, Any]:

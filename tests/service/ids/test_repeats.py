@@ -9,13 +9,14 @@ from datetime import UTC, datetime
 import pytest
 
 from sardonyx.kafka.records import Received
+from sardonyx.service.connectors.folder import FolderSettings
 from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.contracts.messages import Message
 from sardonyx.service.contracts.sources import SourceSettings
 from tests.service.conftest import make
 from tests.service.ids.cases import ALERT, outcomes
 from tests.support.containers import zipped
-from tests.support.feeds import Poller, folder_poller, serving
+from tests.support.feeds import Poller, serving
 from tests.support.formats import alert, edxl
 
 ENVELOPE = edxl(ALERT, alert("b"))
@@ -89,7 +90,8 @@ def test_records_that_move_in_a_dump_get_a_warning(tmp_path, caplog):
     (folder := tmp_path / "in").mkdir()
 
     async def run():
-        poller = folder_poller(service := make(tmp_path), "s", folder, record="r")
+        settings = FolderSettings(folder=folder, record="r", skip_repeated_records=False)
+        poller = Poller(service := make(tmp_path), "s", settings)
         for version, (names, warnings) in enumerate((("ab", 0), ("abc", 0), ("xabc", 1))):
             (folder / "dump.xml").write_text(f"<dump>{''.join(f'<r>{name}</r>' for name in names)}</dump>")
             os.utime(folder / "dump.xml", (version, version))

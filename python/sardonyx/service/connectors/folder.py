@@ -8,7 +8,8 @@ import logging
 import os
 import re
 import time
-from collections.abc import AsyncGenerator, Generator, Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import AsyncGenerator, Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Annotated, Any
@@ -17,11 +18,12 @@ from pydantic import AfterValidator, Field
 
 from sardonyx.broker import Broker
 from sardonyx.errors import DocumentError
-from sardonyx.inputs.documents import FileReader, Item, check_record
-from sardonyx.model import DeadLetter, Document
+from sardonyx.inputs.documents import Item
+from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.messages import FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
+from sardonyx.service.intake.decoding import size_of
 from sardonyx.service.sources.context import Context
 from sardonyx.system.folders import below
 from sardonyx.system.locations import local_path
@@ -34,8 +36,8 @@ _PATIENCE_SECONDS = 60.0
 """So long a file may stay unfinished; then it is published as it is, and becomes a dead letter."""
 _BYTES = 64 * 1024 * 1024
 """How much is read before it is published."""
-_DOCUMENT_BYTES = 4096
-"""What a document counts beside its payload."""
+_COUNTED_RECORDS = 1_000_000
+"""Beyond so many different records of a file, a record that equals an earlier one counts as a repeat."""
 _CHANGED_RECORD = re.compile(r"(.+)#[0-9]+#[0-9a-f]{16}")
 """The id of a record that states none, and whose number in its dump belongs to other content."""
 _logger = logging.getLogger("sardonyx")
@@ -45,12 +47,10 @@ class FolderSettings(SourceSettings, frozen=True):
     """A folder that is polled."""
 
     equal_names = "shared"
+    is_decoded_by_connector = True
 
     folder: Annotated[Path, AfterValidator(lambda value: local_path(value, "the folder"))] = Field(
         description="A folder whose new files are documents."
-    )
-    record: Annotated[str, AfterValidator(check_record)] | None = Field(
-        default=None, description="For a folder of dumps: the element that is one document."
     )
     every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 1 second.")
 
@@ -112,8 +112,11 @@ class FolderSource(Source):
         self.backoff = Backoff(settings.poll_seconds)
         broker = context.shared.settings.broker
         self._intake, self._memory = context.shared.intake, context.memory
-        self._reader = FileReader.of(settings.record, broker.dtd, broker.limits)
-        self._before_commit = _warn_of_moved_records if settings.record else None
+        self._decoder = self._intake.decoder(self._memory.source_id, settings)
+        self._reader = self._decoder.reader
+        self._compares_by_file = settings.skip_repeated_records is None
+        may_repeat = settings.record and settings.skip_repeated_records is False
+        self._before_commit = _warn_of_moved_records if may_repeat else None
         self._batch = _Batch()
         self._unfinished: dict[str, _Unfinished] = {}
         self._broker = Broker(broker)
@@ -191,13 +194,24 @@ class FolderSource(Source):
                 if _mark(os.fstat(opened.fileno())) != file.mark:
                     return  # it is being written again
                 opened.seek(0)
-                for item in kept or self._reader.items(opened, file.path):
-                    # The unchanged members and records of a changed file are duplicates.
-                    since = int(number or 0) if published and not item.suffix else 0
-                    self._batch.messages.append(_message(file.name + item.suffix, item.payload, since))
-                    yield _size(item)
+                whole = Message(None, file.name, since=int(number or 0) if published else 0)
+                for message in self._messages(whole, kept or self._reader.items(opened, file.path)):
+                    self._batch.messages.append(message)
+                    yield size_of(message.payload)
         del self._unfinished[file.name]
         self._batch.marks[file.name] = f"{file.mark} {content}"
+
+    def _messages(self, file: Message, items: Iterable[Item]) -> Iterator[Message]:
+        """Within one file, equal records are separate documents: the second is known if an earlier version had two."""
+        counts: Counter[int] = Counter()
+        for item in items:
+            message = self._decoder.part(file, item)
+            if message.idempotency_key and self._compares_by_file:
+                if (digest := hash(item.payload)) in counts or len(counts) < _COUNTED_RECORDS:
+                    counts[digest] += 1
+                place = counts[digest] or 1
+                message = message._replace(idempotency_key=f"{message.idempotency_key}/{file.name} {place}")
+            yield message
 
     def _inspect(self, opened: IO[bytes], has_time: bool) -> Generator[int, None, tuple[str | None, list[Item]]]:
         """The hash of a file's content; None if it has time left and looks unfinished. Yields as `_read`.
@@ -208,7 +222,7 @@ class FolderSource(Source):
         for last in self._reader.items(opened, "", on_skip=lambda _: None):
             digest.update(last.suffix.encode())
             digest.update(last.payload if isinstance(last.payload, bytes) else last.payload.kind.encode())
-            yield _size(last)
+            yield size_of(last.payload)
         if has_time and last is not None and not self._ends_well(last):
             return None, []
         return digest.hexdigest(), [last] if last and not last.suffix and isinstance(last.payload, bytes) else []
@@ -229,21 +243,11 @@ def _warn_of_moved_records(new: Sequence[Document]) -> None:
     if changed := [found for each in new if (found := _CHANGED_RECORD.fullmatch(each.document_id))]:
         _logger.warning(
             "records of the dump %r that differ from the earlier ones with their numbers, and are published: %d. If "
-            "records were inserted or removed, these are repeats; give the stream a profile that finds their ids",
+            "records were inserted or removed, these are repeats; see skip_repeated_records",
             changed[0][1],
             len(changed),
         )
 
 
-def _message(name: str, payload: bytes | DocumentError, since: int) -> Message:
-    if isinstance(payload, DocumentError):
-        return Message(None, name, fault=DeadLetter.of(payload))
-    return Message(payload, name, since=since)
-
-
 def _mark(status: os.stat_result) -> str:
     return f"{status.st_size} {status.st_mtime_ns}"
-
-
-def _size(item: Item) -> int:
-    return _DOCUMENT_BYTES + (len(item.payload) if isinstance(item.payload, bytes) else 0)

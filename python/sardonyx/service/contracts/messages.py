@@ -17,7 +17,7 @@ class Message(NamedTuple):
     """
 
     payload: bytes | str | None
-    """The XML, which may be an envelope of the stream's profile."""
+    """The XML, which may be compressed, an archive, a dump of records, or an envelope of the stream's profile."""
     name: str = ""
     """Its place in the source, which is the same if it is delivered again. By default a hash of the payload."""
     document_id: str | None = None

@@ -10,9 +10,12 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import Any, ClassVar, Literal, Protocol, TypeVar
+from typing import Annotated, Any, ClassVar, Literal, Protocol, TypeVar
+
+from pydantic import AfterValidator, Field
 
 from sardonyx.errors import SardonyxError, SettingsError
+from sardonyx.inputs.documents import check_record
 from sardonyx.inputs.feeds.links import mask_tokens, split_credentials
 from sardonyx.model import Document
 from sardonyx.service.contracts.backoff import Backoff
@@ -170,6 +173,17 @@ class SourceSettings(ConnectorSettings, frozen=True):
     equal_names: ClassVar[Literal["refused", "shared", "numbered"]] = "refused"
     """What becomes of a stream's sources with one name. `shared` ones have the same marks. `numbered` ones get each
     other's marks when the settings change, which is safe only if a mark says what the stream already has."""
+    is_decoded_by_connector: ClassVar[bool] = False
+    """Whether the source's messages are already unpacked, and split by `record`."""
+
+    record: Annotated[str, AfterValidator(check_record)] | None = Field(
+        default=None, description="The element that is one document, if a message, file or response holds many."
+    )
+    skip_repeated_records: bool | None = Field(
+        default=None,
+        description="Whether a record is left out if the source has delivered an equal record before, as snapshots do. "
+        "By default it is; a folder then compares only with earlier versions of the same file.",
+    )
 
     @property
     def name(self) -> str:
@@ -189,6 +203,10 @@ class SourceSettings(ConnectorSettings, frozen=True):
     def poll_seconds(self) -> float | None:
         """The polling interval. None for a pushed source, which stays connected."""
         return None
+
+    def parts(self) -> Sequence[SourceSettings]:
+        """The sources that these settings stand for, each with its own name and health: by default this one."""
+        return (self,)
 
     def source(self, context: SourceContext) -> Source:
         """Make the source, without connecting or blocking."""

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import cached_property
 
 from sardonyx.errors import DocumentError, InvalidFieldError
+from sardonyx.inputs.documents import FileReader
 from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.feeds import Entry
 from sardonyx.inputs.parsed import parsed
@@ -14,6 +16,8 @@ from sardonyx.model import DeadLetter, Document
 from sardonyx.profiles import Profile
 from sardonyx.profiles.naming import Content, Handling, contents_of, handling_of
 from sardonyx.service.contracts.messages import FILES, MESSAGES, Message, Policy
+from sardonyx.service.contracts.sources import SourceSettings
+from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.intake.deduplication import new_documents, not_published_whole
 from sardonyx.service.intake.envelopes import EnvelopeMatcher
 from sardonyx.service.intake.repeats import Repeats
@@ -106,6 +110,14 @@ class Intake:
         references = References(self._publishing.population.streams, Lookup(self._store))
         return not_published_whole(references, stream, shortened(name), payload, documents)
 
+    def decoder(self, name: str, source: SourceSettings) -> Decoder:
+        """The decoder of the source with a name."""
+        return Decoder(name, replace(self._reader, record=source.record), source.skip_repeated_records is not False)
+
+    @cached_property
+    def _reader(self) -> FileReader:
+        return FileReader.of(None, self._settings.broker.dtd, self._limits)
+
     def last_number(self) -> int:
         """The number of the newest document, for `Message.since`; 0 if there is none."""
         newest = self._queries.documents(limit=1)
@@ -118,14 +130,21 @@ class Intake:
         policy: Policy = MESSAGES,
         *,
         before: Callable[[Sequence[Document]], None] | None = None,
+        decoder: Decoder | None = None,
     ) -> int:
         """Commit the new documents and the dead letters of a source's messages; returns the number of duplicates.
 
         A `Document` is the result of an earlier `read`. `before` may block, and gets the new documents just before they
-        are stored. Raises `OSError` if the disk is nearly full, `BusyError`, and `InvalidFieldError` if only the
-        service may publish to `stream`. After an error, the same messages can be published again.
+        are stored. A `decoder` unpacks and splits the messages first. Raises `OSError` if the disk is nearly full,
+        `BusyError`, and `InvalidFieldError` if only the service may publish to `stream`. After an error, the same
+        messages can be published again.
         """
         self._publishing.tenants.require_open(stream)
+        if decoder is not None and decoder.is_needed(messages):
+            portions, duplicates = decoder.portions(messages), 0
+            while portion := await asyncio.to_thread(next, portions, None):
+                duplicates += await self.publish(portion, stream, policy, before=before)
+            return duplicates
         documents, refused = await asyncio.to_thread(self._read_all, messages, stream, policy)
         duplicates = len(documents)
         for start in range(0, len(documents), _AT_A_TIME):

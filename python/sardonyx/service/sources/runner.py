@@ -15,6 +15,7 @@ from sardonyx.inputs.feeds.links import mask_tokens
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
+from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.health import Health
@@ -56,13 +57,14 @@ class Runner:
         peer: str,
         poll_seconds: float | None = None,
         workers: asyncio.Semaphore | None = None,
+        decoder: Decoder | None = None,
     ) -> None:
         """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`."""
         self.name, self.stream, self.peer = name, stream, peer
         self.health = Health(name, stream, shared.clock, is_pushed=poll_seconds is None)
         self.memory: Memory | None = None
         self._shared, self._make, self._poll_seconds = shared, make, poll_seconds
-        self._workers = workers or nullcontext()
+        self._workers, self._decoder = workers or nullcontext(), decoder
         self._source: Source | None = None
         self._threads = OwnThreads(f"source {name}")
         self._report_at = 0.0
@@ -161,12 +163,12 @@ class Runner:
 
     async def _publish(self, source: Source, batch: Batch) -> None:
         """While the service is busy, the batch waits, and the source is asked for nothing more."""
-        duplicates = attempts = 0
+        decoder, duplicates, attempts = self._decoder, 0, 0
         while batch.messages:
             try:
                 async with self._workers:
                     duplicates = await self._shared.intake.publish(
-                        batch.messages, self.stream or None, batch.policy, before=batch.before_commit
+                        batch.messages, self.stream or None, batch.policy, before=batch.before_commit, decoder=decoder
                     )
             except BusyError:
                 attempts += 1
@@ -174,7 +176,8 @@ class Runner:
             else:
                 duplicates = 0 if attempts else duplicates  # an earlier attempt may have stored some
                 break
-        self.health.note_duplicates(duplicates, source.duplicates_advice)
+        are_expected = decoder is not None and decoder.reader.record is not None and decoder.skips_repeated_records
+        self.health.note_duplicates(duplicates, None if are_expected else source.duplicates_advice)
 
     async def _note_working(self, batch: Batch, connected_seconds: float) -> None:
         if self.health.failures and not batch.messages and connected_seconds < _RECOVERY_SECONDS:

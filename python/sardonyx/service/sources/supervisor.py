@@ -39,7 +39,7 @@ class Supervisor:
         self._workers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_WORKERS))
         for stream, each in settings.streams.items():
             counts: Counter[str] = Counter()
-            for source in each.sources:
+            for source in (part for given in each.sources for part in given.parts()):
                 # One URL may serve different feeds to different accounts.
                 counts[name := source.name] += 1
                 is_first = source.equal_names != "numbered" or counts[name] == 1
@@ -48,7 +48,8 @@ class Supervisor:
     def add(self, name: str, stream: str, source: SourceSettings) -> Runner:
         """Make the runner of a source, whose state the store keeps under `name`."""
         workers = None if source.poll_seconds is None else self._workers[source.connector]
-        runner = Runner(self.shared, name, stream, source.source, source.peer, source.poll_seconds, workers)
+        decoder = None if source.is_decoded_by_connector else self.shared.intake.decoder(name, source)
+        runner = Runner(self.shared, name, stream, source.source, source.peer, source.poll_seconds, workers, decoder)
         self.runners.append(runner)
         return runner
 

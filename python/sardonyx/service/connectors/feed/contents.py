@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from urllib.parse import urljoin
 
 from sardonyx.errors import DocumentError
@@ -16,6 +16,7 @@ from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.fetching import FetchError, Response
 from sardonyx.service.contracts.messages import FILES, Message
+from sardonyx.service.intake.decoding import Decoder
 from sardonyx.service.publishing.identity import fingerprint, shortened, was_wrapped
 from sardonyx.service.sources.context import Context
 from sardonyx.settings import Limits
@@ -44,7 +45,7 @@ class Contents:
 class ContentsReader:
     """Reads the responses of one source. Its methods block."""
 
-    def __init__(self, context: Context, *, repair: bool, ignore_counters: bool) -> None:
+    def __init__(self, context: Context, decoder: Decoder, *, repair: bool, ignore_counters: bool) -> None:
         self._intake = context.shared.intake
         self._stream = context.stream
         self._repair, self._ignore_counters = repair, ignore_counters
@@ -53,7 +54,9 @@ class ContentsReader:
         """The profile of the documents that entries carry or link to; None if entries are the documents."""
         limits = context.shared.settings.broker.limits
         unpacked = min(limits.unpacked_bytes, _UNPACKED_DOCUMENTS * limits.document_bytes)
-        self._files = FileReader(limits=limits.model_copy(update={"unpacked_bytes": unpacked}))
+        # Without records, entities are not declared: that would change the fingerprints of known members.
+        reader, self._warn = decoder.reader if decoder.reader.record else FileReader(), decoder.warn
+        self._files = replace(reader, limits=limits.model_copy(update={"unpacked_bytes": unpacked}))
         # The configured limits apply to each entry, when it is published.
         self._feed_limits = Limits(document_bytes=max(limits.document_bytes, Limits().document_bytes))
 
@@ -85,8 +88,10 @@ class ContentsReader:
     def _read(self, response: Response, name: str, *, may_be_feed: bool) -> Contents:
         contents = Contents()
 
+        has_records = self._files.record is not None
+
         def add(payload: bytes, suffix: str, content_type: str | None = None) -> None:
-            if may_be_feed and self._add_feed(contents, payload, response.url, content_type):
+            if may_be_feed and not has_records and self._add_feed(contents, payload, response.url, content_type):
                 return
             decoded = apply_charset(payload, content_type)
             documents = self._intake.read(Message(decoded, name + suffix), self._stream, FILES)
@@ -96,23 +101,34 @@ class ContentsReader:
             if suffix and any(map(was_wrapped, documents)):
                 contents.envelopes[name + suffix] = decoded, own
 
-        if container_format(response.payload[:512]) is None:
-            add(response.payload, "", response.headers.get("Content-Type"))
-            return contents
-        for member in self._files.items(response.payload, name):
+        body, content_type = response.payload, response.headers.get("Content-Type")
+        if container_format(body[:512]) is None:
+            if not has_records:
+                add(body, "", content_type)
+                return contents
+            has_links = may_be_feed and self.linked_format is not None
+            if has_links and self._add_feed(contents, body, response.url, content_type):
+                return contents
+            if _is_served_as_page(response):
+                raise _web_page(response)
+            body = apply_charset(body, content_type)
+        for member in self._files.items(body, name, self._warn):
+            suffix = member.suffix
+            if member.record is not None and isinstance(member.payload, bytes):
+                suffix = f"#{fingerprint(member.payload)}"  # a record moves about in a snapshot
             try:
                 if isinstance(member.payload, DocumentError):
                     raise member.payload
-                add(member.payload, member.suffix)
+                add(member.payload, suffix)
             except DocumentError as error:
-                if not member.suffix:
+                if not suffix:
                     raise
                 if isinstance(member.payload, bytes):
                     # Publishing it makes a dead letter, with the reason.
-                    broken = Document(shortened(name + member.suffix), member.payload, self._stream)
+                    broken = Document(shortened(name + suffix), member.payload, self._stream)
                     contents.documents[fingerprint(member.payload)] = broken
                 else:
-                    contents.errors.append(f"{name}{member.suffix}: {error}")
+                    contents.errors.append(f"{name}{suffix}: {error}")
         return contents
 
     def _add_feed(self, contents: Contents, payload: bytes, url: str, content_type: str | None) -> bool:

@@ -16,10 +16,12 @@ from weakref import WeakValueDictionary
 
 import aiohttp
 
+from sardonyx.errors import SettingsError
 from sardonyx.inputs.feeds.links import split_credentials
 from sardonyx.service import outgoing
 from sardonyx.service.resolver import Resolver
 from sardonyx.service.settings import ServiceSettings
+from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["FeedPool", "FetchError", "Fetcher", "Response", "origin", "own_network"]
 
@@ -85,7 +87,7 @@ class FeedPool:
         self._feeds_by_host = Counter(host for each in feeds for host in (_ALL, origin(each.name)))
         self._started: Counter[Origin | None] = Counter()
         self._hosts: WeakValueDictionary[Origin, asyncio.Semaphore] = WeakValueDictionary()
-        self._connectors: dict[tuple[outgoing.Networks, Path | None], aiohttp.TCPConnector] = {}
+        self._connectors: dict[object, aiohttp.TCPConnector] = {}
 
     def start_delay(self, url: str, seconds: float) -> float:
         """Seconds until the next feed's first poll: few feeds start at once, many are spread over their interval.
@@ -105,17 +107,13 @@ class FeedPool:
         """Held during a request."""
         return self._hosts.setdefault(host, asyncio.Semaphore(REQUESTS_PER_HOST))
 
-    def connector(self, networks: outgoing.Networks, ca_file: Path | None) -> aiohttp.TCPConnector:
+    def connector(
+        self, networks: outgoing.Networks, ca_file: Path | None, certificate: ClientCertificate | None
+    ) -> aiohttp.TCPConnector:
         """Connections are checked when they are opened, so only feeds with equal permissions share them."""
-        key = (networks, ca_file)
+        key = (networks, ca_file, certificate)
         if key not in self._connectors:
-            tls = None
-            if ca_file is not None:
-                tls = ssl.create_default_context()
-                try:
-                    tls.load_verify_locations(ca_file)
-                except OSError as error:
-                    raise FetchError(f"ca_file {ca_file} must hold PEM certificates: {error.strerror}") from None
+            tls = _tls_context(ca_file, certificate) if ca_file or certificate else None
             self._connectors[key] = outgoing.connector(networks, self.resolver, tls)
         return self._connectors[key]
 
@@ -134,9 +132,10 @@ class Fetcher:
         headers: Mapping[str, str] | None = None,
         proxy: str | None = None,
         ca_file: Path | None = None,
+        certificate: ClientCertificate | None = None,
     ) -> None:
         self._pool = pool
-        self._proxy, self._ca_file = proxy, ca_file
+        self._proxy, self._ca_file, self._certificate = proxy, ca_file, certificate
         self._origin = origin(feed)
         self._networks = (*pool.settings.allowed_networks, *own_network(feed))
         self._private_headers = _basic_auth(feed) | {name.title(): each for name, each in (headers or {}).items()}
@@ -171,7 +170,8 @@ class Fetcher:
             await outgoing.check_proxied(url, self._networks, self._pool.resolver)
         headers = {**headers, **(self._private_headers if host == self._origin else {}), **_basic_auth(target)}
         # With a proxy, the only peer is the one that the settings name.
-        connector = self._pool.connector(self._networks if proxy is None else _ANYWHERE, self._ca_file)
+        networks = self._networks if proxy is None else _ANYWHERE
+        connector = self._pool.connector(networks, self._ca_file, self._certificate if host == self._origin else None)
         async with (
             self._pool.slot(host),
             outgoing.session(connector, connector_owner=False, cookie_jar=self._cookies) as session,
@@ -190,6 +190,20 @@ class Fetcher:
                 if len(payload) > limit:
                     raise FetchError(f"{url} has more than {limit:,} bytes; raise broker.limits.document_bytes")
             return Response(url, bytes(payload), response.headers)
+
+
+def _tls_context(ca_file: Path | None, certificate: ClientCertificate | None) -> ssl.SSLContext:
+    context = ssl.create_default_context()
+    try:
+        if ca_file is not None:
+            context.load_verify_locations(ca_file)
+        if certificate is not None:
+            certificate.load_into(context)
+    except SettingsError as error:
+        raise FetchError(error.message) from None
+    except OSError as error:
+        raise FetchError(f"ca_file {ca_file} must hold PEM certificates: {error.strerror}") from None
+    return context
 
 
 def _basic_auth(url: str) -> dict[str, str]:

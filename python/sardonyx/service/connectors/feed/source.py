@@ -28,6 +28,7 @@ from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
 from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
 from sardonyx.service.publishing.identity import shortened
 from sardonyx.service.sources.context import Context
+from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -52,6 +53,7 @@ class FeedSettings(SourceSettings, frozen=True):
     """A URL that is polled."""
 
     equal_names = "numbered"
+    is_decoded_by_connector = True
 
     feed: str = Field(repr=False, description="The URL of a feed, a document or an archive.")
     every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 60 seconds.")
@@ -66,11 +68,20 @@ class FeedSettings(SourceSettings, frozen=True):
         default=None, repr=False, description="The URL of an HTTP proxy for a feed and its links."
     )
     ca_file: Path | None = Field(default=None, description="PEM certificates to trust, besides those of the system.")
+    certificate_file: Path | None = Field(
+        default=None, description="A client certificate, as a PEM file. It is shown only to the origin of `feed`."
+    )
+    key_file: Path | None = Field(default=None, description="Its private key, unless `certificate_file` has it.")
+    key_password: str | None = Field(default=None, repr=False, description="For an encrypted key.")
 
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.proxy is not None and not re.fullmatch(r"https?://[^/?#\s]+/?", self.proxy):
             raise self._refusal("proxy must be like http://host:3128, a password percent-encoded")
+        if (self.key_file or self.key_password) and not self.certificate_file:
+            raise self._refusal("key_file and key_password need a certificate_file")
+        if self.skip_repeated_records is False:
+            raise self._refusal("skip_repeated_records must be true, because each poll brings the same records again")
         for name, value in self.headers.items():
             if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII) or not value.isprintable():
                 raise self._refusal(f"the header {name!r} has a character that HTTP forbids")
@@ -123,8 +134,12 @@ class FeedSource(Source):
         self._url = settings.feed
         self._has_checked_version = False
         self._every = timedelta(seconds=seconds)
-        self._fetcher = Fetcher(pool, settings.feed, settings.headers, settings.proxy, settings.ca_file)
-        self._contents = ContentsReader(context, repair=settings.repair, ignore_counters=settings.ignore_counters)
+        certificate = ClientCertificate.of(settings.certificate_file, settings.key_file, settings.key_password)
+        self._fetcher = Fetcher(pool, settings.feed, settings.headers, settings.proxy, settings.ca_file, certificate)
+        decoder = self._intake.decoder(self._name, settings)
+        self._contents = ContentsReader(
+            context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters
+        )
         self._losses = Losses(self._memory.source_id, self._stream, self._clock)
         self._retries: dict[str, _Retry] = {}
         self._not_before: dict[str, datetime] = {}

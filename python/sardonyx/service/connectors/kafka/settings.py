@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Any, Self
 
 from pydantic import Field, model_validator
@@ -23,13 +24,15 @@ def is_topic(name: str) -> bool:
 
 
 class TopicSettings(SourceSettings, frozen=True):
-    """A Kafka topic."""
+    """One or more Kafka topics."""
 
     peer = "Kafka"
     equal_names = "shared"
 
     kafka: str = Field(description="For a Kafka topic: the name of its cluster in `kafka`.")
-    topic: str | None = Field(default=None, description="The topic, whose records are documents.")
+    topic: str | tuple[str, ...] | None = Field(
+        default=None, description="The topic whose records are documents, or a list of topics."
+    )
     group: str | None = Field(
         default=None,
         min_length=1,
@@ -38,22 +41,32 @@ class TopicSettings(SourceSettings, frozen=True):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        if not is_topic(self.topic or ""):
+        if not all(map(is_topic, self._topics)):
             raise self._refusal("it needs a topic of letters, digits, '.', '_', '-'")
         return self
 
     @property
     def name(self) -> str:
         """The cluster and the topic."""
-        return f"kafka:{self.kafka}/{self.topic or ''}"
+        return f"kafka:{self.kafka}/{','.join(self._topics)}"
+
+    @property
+    def _topics(self) -> tuple[str, ...]:
+        return (self.topic,) if isinstance(self.topic, str) else tuple(dict.fromkeys(self.topic or [""]))
+
+    def parts(self) -> Sequence[SourceSettings]:
+        """A source for each topic, so that a topic which fails or lags holds up no other."""
+        return [self.model_copy(update={"topic": topic}) for topic in self._topics]
 
     def check_in(self, name: str, service_settings: Any) -> None:
         """Raise `SettingsError` if the cluster is unknown, or another stream reads the topic with the same group."""
         if self.kafka not in service_settings.kafka:
             raise self._refusal(f"the setting kafka has no cluster {self.kafka!r}")
+        own = {each.name for each in self.parts()}
         for other, stream in service_settings.streams.items():
             # With shared offsets, one would continue after records that only the other has read.
-            shares = (each.name == self.name and getattr(each, "group", None) == self.group for each in stream.sources)
+            sources = (each for each in stream.sources if getattr(each, "group", None) == self.group)
+            shares = (part.name in own for each in sources for part in each.parts())
             if self.group and other != name and any(shares):
                 raise self._refusal(f"the streams {name!r} and {other!r} need a group each")
 
@@ -64,4 +77,4 @@ class TopicSettings(SourceSettings, frozen=True):
         cluster = Cluster(f"kafka.{self.kafka}", context.shared.settings.kafka[self.kafka])
         group = self.group or f"sardonyx-service-{context.service_id}-{context.stream}"
         skips_history = cluster.config.get("auto.offset.reset") in ("latest", "largest", "end")
-        return TopicSource(context, cluster, self.topic or "", group, f"{self.name} {group}" if skips_history else None)
+        return TopicSource(context, cluster, self._topics[0], group, f"{self.name} {group}" if skips_history else None)

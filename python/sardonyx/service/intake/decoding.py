@@ -1,0 +1,91 @@
+"""`Decoder`: unpacks the messages of a source, and splits them into records, as every runner does with files."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.containers import HEAD_BYTES, container_format
+from sardonyx.inputs.documents import FileReader, Item
+from sardonyx.inputs.encoding import as_bytes
+from sardonyx.model import DeadLetter, Document
+from sardonyx.service.contracts.messages import Message
+from sardonyx.service.publishing.identity import content_id
+
+__all__ = ["Decoder", "size_of"]
+
+_logger = logging.getLogger("sardonyx")
+_PORTION_BYTES = 16 * 1024 * 1024
+_DOCUMENT_BYTES = 4096
+"""What a document counts beside its payload."""
+_WARNING_SECONDS = 60.0
+
+
+@dataclass(slots=True)
+class Decoder:
+    """Of one source; for one thread at a time."""
+
+    source: str
+    reader: FileReader
+    skips_repeated_records: bool
+    _warned_at: float = float("-inf")
+
+    def is_needed(self, messages: Sequence[Message | Document]) -> bool:
+        """Whether any of the messages is not a document as it is. Does not block."""
+        return any(map(self._is_packed, messages))
+
+    def portions(self, messages: Sequence[Message | Document]) -> Iterator[list[Message | Document]]:
+        """The messages in their order, each replaced by its members and records; a bounded size at a time."""
+        portion: list[Message | Document] = []
+        size = 0
+        for message in messages:
+            for part in self._parts(message):
+                portion.append(part)
+                if (size := size + size_of(part.payload)) > _PORTION_BYTES:
+                    yield portion
+                    portion, size = [], 0
+        if portion:
+            yield portion
+
+    def part(self, whole: Message, item: Item) -> Message:
+        """A member or a record of a message or a file."""
+        part = whole
+        if item.suffix:
+            name = whole.document_id or whole.name
+            # The unchanged members and records of a changed file are duplicates.
+            part = whole._replace(payload=None, name=name + item.suffix, document_id=None, since=0)
+        if isinstance(item.payload, DocumentError):
+            return part._replace(fault=DeadLetter.of(item.payload))
+        if item.record is not None and self.skips_repeated_records:
+            return part._replace(payload=item.payload, idempotency_key=f"a record of {self.source}")
+        if item.suffix and whole.idempotency_key:
+            return part._replace(payload=item.payload, idempotency_key=whole.idempotency_key + item.suffix)
+        return part._replace(payload=item.payload)
+
+    def _is_packed(self, message: Message | Document) -> bool:
+        if not isinstance(message, Message) or message.fault is not None or not message.payload:
+            return False
+        head = as_bytes(message.payload[:HEAD_BYTES])
+        return self.reader.record is not None or container_format(head) is not None
+
+    def _parts(self, message: Message | Document) -> Iterator[Message | Document]:
+        if isinstance(message, Document) or not self._is_packed(message):
+            yield message
+            return
+        named = message._replace(name=message.name or content_id(message.payload or b""))
+        for item in self.reader.items(as_bytes(message.payload), message.place or named.name, self.warn):
+            yield self.part(named, item)
+
+    def warn(self, warning: str) -> None:
+        """Log what is skipped, without repeating it for every message."""
+        if time.monotonic() >= self._warned_at + _WARNING_SECONDS:
+            self._warned_at = time.monotonic()
+            _logger.warning("%s: %s (logged at most once a minute)", self.source, warning)
+
+
+def size_of(payload: object) -> int:
+    """What a payload, or the error in its place, counts towards a bound in bytes."""
+    return _DOCUMENT_BYTES + (len(payload) if isinstance(payload, bytes | str) else 0)

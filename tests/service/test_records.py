@@ -1,0 +1,128 @@
+"""Every source unpacks and splits in the same way, and publishes a record once."""
+
+import asyncio
+import gzip
+import os
+import re
+from contextlib import aclosing
+
+import pytest
+
+from sardonyx import Subscription
+from sardonyx.errors import SettingsError
+from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors.feed.source import FeedSettings
+from sardonyx.service.connectors.folder import FolderSettings
+from sardonyx.service.contracts.messages import Message
+from sardonyx.service.contracts.sources import Batch, Source, SourceSettings
+from sardonyx.service.intake import decoding
+from tests.service.conftest import make
+from tests.support.containers import zipped
+from tests.support.feeds import Poller, serving, stored
+from tests.support.shared_data import DATA, needs_data
+
+KINDS = ["feed", "folder", "queue"]
+WAITING = []
+
+
+class Queue(Source):
+    async def batches(self):
+        yield Batch([WAITING.pop()])
+
+
+class QueueSettings(SourceSettings, frozen=True):
+    name = property(lambda _: "queue")
+    poll_seconds = property(lambda _: 1)
+
+    def source(self, _context):
+        return Queue()
+
+
+def deliver(tmp_path, kind, payloads, query="/*", is_renamed=False, **options):
+    """After each payload, the documents that have notified; and in the end the dead letters."""
+    (folder := tmp_path / "in").mkdir()
+
+    async def run():
+        service, notified = make(tmp_path), []
+        service.register(Subscription("s", query, "xpath3"))
+        async with serving() as site, aclosing(service.stages.supervisor.shared):
+            given = {"feed": {"feed": site.url}, "folder": {"folder": folder}, "queue": {}}[kind]
+            settings = {"feed": FeedSettings, "folder": FolderSettings, "queue": QueueSettings}[kind]
+            poller = Poller(service, "s", settings(**given, **options))
+            for number, payload in enumerate(payloads):
+                site.put("/", payload)
+                WAITING[:] = [Message(payload, f"m{number}")]
+                (file := folder / f"{number if is_renamed else 0}.xml").write_bytes(payload)
+                os.utime(file, (number, number))
+                await poller.look()
+                await service.write_batches()
+                matched = {each.document_id for _, each in service.store.notifications(limit=1000)}
+                found = [each.number for each in stored(service) if each.document_id in matched]
+                notified.append([service.document(each).payload for each in found[sum(map(len, notified)) :]])
+        letters = [each.kind for each in service.dead_letters()]
+        await service.close()
+        return notified, letters
+
+    return asyncio.run(run())
+
+
+def snapshot(minute, *records):
+    return b"<payload><time>10:0%d</time>%s</payload>" % (minute, b"".join(records))
+
+
+ONE, TWO, THREE, CHANGED = (b"<situation n='%s'/>" % name for name in (b"1", b"2", b"3", b"1 cleared"))
+
+
+@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_record_notifies_once_wherever_it_stands(tmp_path, kind, pack, monkeypatch):
+    monkeypatch.setattr(decoding, "_PORTION_BYTES", 1)
+    versions = [(ONE, TWO), (THREE, ONE, TWO), (THREE, ONE, TWO), (TWO, CHANGED), ()]
+    payloads = [pack(snapshot(minute, *records)) for minute, records in enumerate(versions)]
+    assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], [THREE], [], [CHANGED], []], [])
+
+
+@pytest.mark.parametrize(
+    ("skips", "expected"), [(None, [[ONE, ONE], [TWO, ONE]]), (True, [[ONE], [TWO]])], ids=["default", "true"]
+)
+def test_a_folder_compares_across_files_only_on_request(tmp_path, skips, expected):
+    payloads = [snapshot(0, ONE, ONE), snapshot(1, TWO, ONE)]
+    options = {"record": "situation", "skip_repeated_records": skips}
+    assert deliver(tmp_path, "folder", payloads, is_renamed=True, **options) == (expected, [])
+
+
+@pytest.mark.parametrize("kind", ["folder", "queue"])
+def test_equal_records_can_be_separate_events(tmp_path, kind):
+    payloads = [b"10:00 " + ONE + b"\n10:01 " + ONE, b"10:02 " + ONE]
+    notified, _ = deliver(tmp_path, kind, payloads, is_renamed=True, record="situation", skip_repeated_records=False)
+    assert notified == [[ONE, ONE], [ONE]]
+
+
+def test_a_feed_cannot_publish_repeated_records():
+    with pytest.raises(SettingsError, match="skip_repeated_records must be true"):
+        ServiceSettings(streams={"s": {"sources": [{"feed": "https://example.org", "skip_repeated_records": False}]}})
+
+
+@pytest.mark.parametrize(("kind", "letters"), [("feed", 1), ("folder", 1), ("queue", 2)])
+def test_a_malformed_record_is_a_dead_letter_once_for_each_url_file_or_message(tmp_path, kind, letters):
+    payloads = [snapshot(minute, ONE, b"<situation>R & D</situation>", TWO) for minute in range(2)]
+    assert deliver(tmp_path, kind, payloads, record="situation") == ([[ONE, TWO], []], ["not_well_formed"] * letters)
+
+
+def test_messages_are_unpacked_without_a_record(tmp_path):
+    payloads = [gzip.compress(ONE), zipped({"a.xml": TWO, "b.xml": TWO}), gzip.compress(THREE)[:-9], THREE]
+    assert deliver(tmp_path, "queue", payloads) == ([[ONE], [TWO, TWO], [], [THREE]], ["source"])
+
+
+@needs_data
+def test_real_traffic_updates_notify_once_for_each_version(tmp_path, repository):
+    files = [each.read_bytes() for each in sorted((DATA / "streams" / "datex2").iterdir())]
+    again = [re.sub(rb"publicationTime>20", b"publicationTime>21", each) for each in files]
+    versions = {each for file in files for each in re.findall(rb"<(?:\w+:)?situation .*?situation>", file, re.DOTALL)}
+    page = (repository / "docs" / "guides" / "sources-records.md").read_text()
+    (query,) = re.findall(r"```text\n(.*?)\n```", page)
+    payloads = [each for pair in zip(files, again, strict=True) for each in pair]
+    notified, letters = deliver(tmp_path, "feed", payloads, query, record="situation")
+    assert sum(map(len, notified)) == sum(b'type="Accident"' in each for each in versions) > 5
+    assert not any(notified[1::2])
+    assert not letters
