@@ -76,6 +76,12 @@ def documents_at_once(shares: int) -> int:
     return max(1, min(shares // 3, 32))
 
 
+def _time_us(time: object) -> int:
+    if not isinstance(time, datetime):
+        raise TypeError(f"time is {time!r}; it must be a datetime")
+    return to_microseconds(time)
+
+
 def _schema(settings: BrokerSettings) -> _core.Schema | None:
     return old_schema(settings) if settings.dtd is None else read_schema(settings.dtd)
 
@@ -609,14 +615,20 @@ class Broker(OldBroker):
         is still accepted, and retracts nothing. Nothing is reported twice. Other threads may publish meanwhile. Raises
         `TypeError` if `time` is no `datetime`.
         """
-        if not isinstance(time, datetime):
-            raise TypeError(f"time is {time!r}; it must be a datetime")
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
         now = datetime.now(UTC)
-        joined = self._session.advance(self._index, to_microseconds(time), now)
+        joined = self._session.advance(self._index, _time_us(time), now)
         self._complete(joined, now, None, notifications, letters)
         return PublishReport(tuple(notifications), tuple(letters), 0, joined.repetitions, joined.derived)
+
+    def advance_batch(self, time: datetime) -> BatchReport:
+        """As `advance`, with the answer in Arrow tables as `publish_batch` gives it."""
+        found, now_us = BatchTables(self.notification_ids), to_microseconds(datetime.now(UTC))
+        said = self._session.state.advance(self._index, _time_us(time), now_us)
+        found.add_joined(said, None)
+        self._match_derived(said, now_us, None, found)
+        return found.report(0)
 
     def _joins(self, view: _core.View) -> bool:
         """Whether joins get the next documents: they do from the first on that is published while there is a join."""

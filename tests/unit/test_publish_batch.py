@@ -51,8 +51,7 @@ def _table(documents: list[Document]) -> pa.Table:
 
 
 def _notifications(table: pa.Table) -> Counter[Notification]:
-    rows = table.select([each.name for each in fields(Notification)]).to_pylist()
-    return Counter(Notification(**row | {"documents": tuple(row["documents"])}) for row in rows)
+    return Counter(Notification(**row | {"documents": tuple(row["documents"])}) for row in table.to_pylist())
 
 
 @pytest.mark.parametrize(

@@ -5,13 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 import click
 import pyarrow as pa
 
 from sardonyx import _core
 from sardonyx.broker import Broker
+from sardonyx.cli import common
 from sardonyx.errors import TimestampError
 from sardonyx.joins.reception import payloads_of, unnamed
 from sardonyx.joins.session import Joined, JoinSession
@@ -20,6 +21,7 @@ from sardonyx.settings import BrokerSettings, JoinSettings
 
 _ALL_TIMES = timedelta(days=10_000 * 366)
 """More than the years 1 to 9999."""
+_FIRED_AT_ONCE = 10_000
 
 TIMESTAMP = click.option(
     "--timestamp", metavar="XPATH",
@@ -45,6 +47,12 @@ class Clock:
 
         Documents that cannot be parsed are in neither list.
         """
+        dated, times, letters = self.read(documents)
+        moments = map(from_microseconds, times.to_pylist())
+        return [replace(each, timestamp=moment) for each, moment in zip(dated, moments, strict=True)], letters
+
+    def read(self, documents: Sequence[Document]) -> tuple[list[Document], pa.Array, list[DeadLetter]]:
+        """As `stamp`, with the times in microseconds beside the documents."""
         count = len(documents)
         payloads, texts = payloads_of(documents)
         own = [document.timestamp and to_microseconds(document.timestamp) for document in documents]
@@ -61,9 +69,8 @@ class Clock:
             for error in said["errors"].to_pylist()
             if error["kind"] in TimestampError.kinds
         ]
-        times = said["witnesses"].select(["document", "timestamp_us"]).to_pylist()
-        stamped = [replace(documents[at["document"]], timestamp=from_microseconds(at["timestamp_us"])) for at in times]
-        return stamped, letters
+        found = said["witnesses"]
+        return [documents[at] for at in found["document"].to_pylist()], found["timestamp_us"], letters
 
 
 class Joiner:
@@ -82,14 +89,33 @@ class Joiner:
 
     def join(self, documents: Sequence[Document], now: datetime) -> Joined:
         """What documents join with, among them and with those before; also why some cannot be joined."""
-        dated, letters = (list(self._arriving(documents)), []) if self._clock is None else self._clock.stamp(documents)
-        letters += unnamed(dated)
-        arrived = self._session.reception.receive([each for each in dated if is_unicode(each.document_id)], now)
+        letters, named = unnamed(documents), [each for each in documents if is_unicode(each.document_id)]
+        dated, times, undated = (named, self._times(named), []) if self._clock is None else self._clock.read(named)
+        # Without arrivals, a timestamp in the future counts as the largest one too.
+        arrived = self._session.reception.receive(dated, now)._replace(timestamps_us=times, arrivals_us=None)
         joined = self._session.join(self._index, arrived, False, self._threads)
-        return replace(joined, dead_letters=(*letters, *joined.dead_letters))
+        return replace(joined, dead_letters=(*letters, *undated, *joined.dead_letters))
 
-    def _arriving(self, documents: Sequence[Document]) -> Iterator[Document]:
+    def _times(self, documents: Sequence[Document]) -> pa.Array:
+        times = []
         for document in documents:
             self._now_us += 1
-            has_time = document.timestamp is not None or document.stream in self._declared
-            yield document if has_time else replace(document, timestamp=from_microseconds(self._now_us))
+            in_order = None if document.stream in self._declared else self._now_us
+            times.append(in_order if document.timestamp is None else to_microseconds(document.timestamp))
+        return pa.array(times, pa.int64())
+
+    def finish(self, until: datetime | None, now: datetime) -> Iterator[Joined]:
+        """In portions, all that is due up to and including `until`, by default the largest timestamp."""
+        state = self._session.state
+        last_us = state.clock_us if until is None else to_microseconds(until)
+        while last_us is not None and (due_us := state.next_deadline_us) is not None and due_us <= last_us:
+            yield self._session.advance(self._index, last_us + 1, now, limit=_FIRED_AT_ONCE)
+
+    def still_open(self) -> str | None:
+        """What the user should know of the deadlines that have not passed, if there are any."""
+        state = self._session.state
+        if (due_us := state.next_deadline_us) is None:
+            return None
+        count = common.counted(state.stats()["join_deadlines"], "deadline")
+        first = from_microseconds(min(due_us, to_microseconds(datetime.max.replace(tzinfo=UTC)))).isoformat()
+        return f"{count} still open, the first due at {first}; --until TIME declares the input complete through TIME"

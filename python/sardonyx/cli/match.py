@@ -23,6 +23,7 @@ from sardonyx.errors import DocumentError, EvaluationError
 from sardonyx.explanation import printable
 from sardonyx.fields import Fields, FieldTally
 from sardonyx.inputs.documents import FileReader
+from sardonyx.joins.session import Joined
 from sardonyx.model import DeadLetter, Document
 from sardonyx.reports import MatchResult, omitted_nodes
 from sardonyx.settings import MatcherName
@@ -41,6 +42,7 @@ _Batch = list[Document | DeadLetter]
 @PROFILE
 @click.option("--stream", metavar="NAME", help="The stream of documents that name none.")
 @TIMESTAMP
+@common.UNTIL
 @common.ARRIVAL
 @click.option("--matcher", type=click.Choice(get_args(MatcherName)),
               help="The shared index, the XPush machine (for very many similar documents), or each query separately "
@@ -65,6 +67,7 @@ def match(
     profile_name: str | None,
     stream: str | None,
     timestamp: str | None,
+    until: datetime | None,
     arrival: datetime | None,
     matcher: MatcherName | None,
     threads: int | None,
@@ -90,7 +93,9 @@ def match(
     a number, are counted in warnings on standard error, with examples.
 
     Joins compare all documents of the command line, in the order in which you name them, or with --timestamp in
-    event-time order. All stay in the join state; `sardonyx run` evicts those that no window needs.
+    event-time order. All stay in the join state; `sardonyx run` evicts those that no window needs. Absences, totals
+    and NEXT pairs are reported after the last document, as far as they are due by --until. A warning counts the
+    deadlines that are still open.
 
     \b
     With --json each line has at least the keys of one of these
@@ -101,7 +106,8 @@ def match(
           with --field, a document that satisfies no filter or transformation
       {"document_id": "b.xml", "documents": ["a.xml", "b.xml"],
        "subscription_id": "7", "result": "<result>...</result>"}
-          a notification of a join
+          a notification of a join; an absence or a total also has "kind"
+          ("absence" or "total") and "due", its event time
       {"document_id": "a.xml",
        "error": {"kind": ..., "message": ..., "line": ..., "column": ...}}
           a dead letter; it has a "subscription_id" if only that query
@@ -119,6 +125,7 @@ def match(
       sardonyx match -s queries.txt orders.parquet more.jsonl.gz
       sardonyx match -s queries.txt --record '/dblp/*' --dtd dblp.dtd dblp.xml.gz
       sardonyx match -s same-burst.yaml --timestamp /*/Who/Date alerts/
+      sardonyx match -s unshipped.yaml --timestamp /*/@at --until 2026-06-01 orders/
       curl -s https://example.org/feed | sardonyx match -s feeds.csv --json -
       sardonyx match -s queries.txt -n v=http://www.ivoa.net/xml/VOEvent/v2.0 events/
     """
@@ -144,12 +151,24 @@ def match(
         joiner = Joiner(population.broker, settings, clock) if stats["joins"] else None
         if clock is not None and joiner is None:
             common.warn("--timestamp has no effect, because no subscription is a join")
+        if until is not None and not population.broker.index.has_deadlines:
+            common.warn("--until has no effect, because no subscription has NOT FOLLOWED BY, NEXT or GROUP")
         unreadable = UnreadableTally(population.broker.index)
         output.refused(list(population.report.refused))
         now = arrival or datetime.now(UTC)
         tally = None if fields is None else FieldTally(fields, "--namespace or --ignore-namespaces")
         match_batch = functools.partial(_match, population.broker, fields, tally, nodes, now, unreadable)
         done = found = letters = parsed = 0
+
+        def report(outcomes: list[Outcome]) -> None:
+            nonlocal found, letters, parsed
+            output.add(outcomes)
+            if write is not None:
+                write([_row(outcome) for outcome in outcomes if outcome.fields is not None])
+            found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
+            letters += sum(len(outcome.letters) + len(outcome.field_errors) for outcome in outcomes)
+            parsed += sum(outcome.fields is not None for outcome in outcomes)
+
         is_one_each = not (record or profile) and all(str(name).lower().endswith(".xml") for name in names)
         with common.progress("documents", len(names) if is_one_each else None) as advance:
             for batch in _batches(unwrapped(read_all(names, stream, reader), profile, reader)):
@@ -159,15 +178,14 @@ def match(
                         outcome.letters[:] = [with_hints(letter, reader) for letter in outcome.letters]
                 if joiner is not None:
                     outcomes += match_batch(_join(joiner, batch, outcomes, now))
-                output.add(outcomes)
-                if write is not None:
-                    write([_row(outcome) for outcome in outcomes if outcome.fields is not None])
-                found += sum(len(outcome.found) + len(outcome.joined) for outcome in outcomes)
-                letters += sum(len(outcome.letters) + len(outcome.field_errors) for outcome in outcomes)
-                parsed += sum(outcome.fields is not None for outcome in outcomes)
+                report(outcomes)
                 done += len(batch)
                 advance(done)
+        for fired in () if joiner is None else joiner.finish(until, now):
+            report(_outcomes_of(fired) + match_batch(list(fired.derived)))
         output.end(done, len(population.broker))
+        if joiner is not None and (still_open := joiner.still_open()):
+            common.warn(still_open)
         _warn_of(unreadable)
         for warning in () if tally is None else tally.warnings(is_complete=True):
             common.warn(warning)
@@ -198,9 +216,17 @@ def _join(joiner: Joiner, batch: _Batch, outcomes: list[Outcome], now: datetime)
     joined = joiner.join([document for document in batch if isinstance(document, Document)], now)
     of = {outcome.name: outcome for outcome in outcomes}
     for letter in joined.dead_letters:
-        of[letter.document_id or ""].letters.append(letter)
+        if (name := letter.document_id or "") not in of:  # an earlier document, or a derived one
+            outcomes.append(of.setdefault(name, Outcome(name, [], {}, [], [])))
+        of[name].letters.append(letter)
     outcomes[-1].joined.extend(joined.notifications)
     return list(joined.derived)
+
+
+def _outcomes_of(fired: Joined) -> list[Outcome]:
+    """What time has fired. Its documents have had their own outcomes before."""
+    failed = [Outcome(letter.document_id or "", [], {}, [], [letter]) for letter in fired.dead_letters]
+    return [*failed, Outcome("", [], {}, [], [], list(fired.notifications))]
 
 
 def _match(

@@ -95,7 +95,8 @@ class JsonLines:
                 lines[first:] = [line[:-1] + ending for line in lines[first:] or [json_line(**document)]]
             for joined in outcome.joined:
                 said = {"document_id": joined.document_id, "documents": joined.documents}
-                lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result))
+                when = {} if joined.due is None else {"kind": joined.kind, "due": joined.due.isoformat()}
+                lines.append(json_line(**said, subscription_id=joined.subscription_id, result=joined.result, **when))
         if lines:
             click.echo("\n".join(lines))
 
@@ -165,8 +166,7 @@ class ResultTable(_Text):
 
     def _show(self, outcome: Outcome) -> None:
         for one in outcome.joined:
-            names = Text(" + ".join(map(printable, one.documents)))
-            self._table.add_row(names, Text(printable(one.subscription_id)), _shown(one.result or ""))
+            self._table.add_row(Text(_happened(one)), Text(printable(one.subscription_id)), _shown(one.result or ""))
         name = Text(printable(outcome.name))
         filters = [who for who in outcome.found if who not in outcome.texts]
         if (filters or outcome.fields) and not self._only_results:
@@ -192,7 +192,7 @@ class NodeList(_Text):
 
     def _show(self, outcome: Outcome) -> None:
         for one in outcome.joined:
-            self._line(0, Text(" + ".join(map(printable, one.documents)), "bold"))
+            self._line(0, Text(_happened(one), "bold"))
             self._line(1, Text(printable(one.subscription_id), "green"))
             self._line(2, _shown(one.result or ""))
         if outcome.selections or outcome.fields:
@@ -212,6 +212,15 @@ class NodeList(_Text):
     def _line(self, level: int, text: Text) -> None:
         text.overflow = text.overflow or "fold"
         self._out.print(Padding.indent(text, 2 * level))
+
+
+def _happened(joined: Notification) -> str:
+    """The documents of a join's notification, and what time has shown of them."""
+    names = " + ".join(map(printable, joined.documents))
+    if joined.due is None:
+        return names
+    what = "nothing followed until" if joined.kind == "absence" else "total reached at"
+    return f"{names}: {what} {joined.due.isoformat()}"
 
 
 def _value(value: Any) -> Text:

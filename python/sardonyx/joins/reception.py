@@ -32,8 +32,8 @@ class Arrived(NamedTuple):
     streams: pa.Array | None
     texts: pa.Array | None
     """The documents that are null among the payloads because they are text."""
-    arrivals_us: pa.Array | int
-    """When joins received each document, or all of them."""
+    arrivals_us: pa.Array | int | None
+    """When joins received each document, or all of them; None if no timestamp is too far ahead."""
     now_us: pa.Array | int
     """The `Document.arrival` of each document, or of all."""
     trees: list[_core.Tree | None] | None = None

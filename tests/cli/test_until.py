@@ -1,0 +1,84 @@
+"""`sardonyx match` reports what is due when its input ends, and counts what is not."""
+
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from sardonyx.cli import codes, joined, main
+from tests.cli.output import json_lines
+
+QUERIES = {
+    "unshipped": "/order[id->a] NOT FOLLOWED BY{a = b, 10 s} /ship[id->b] PUBLISH lost",
+    "twice": "/order[id->a] GROUP{a, 1 min} HAVING count() >= 2",
+    "next": "/order[id->a] NEXT{a = b, 1 min} /order[id->b]",
+    "shipped": "/order[id->a] FOLLOWED BY{a = b, 10 s} /ship[id->b]",
+}
+# The shipment is named before its order, and the last timestamp is 15.
+DOCUMENTS = {"a": ("ship", 1, 3), "b": ("order", 1, 0), "c": ("order", 2, 5), "d": ("order", 2, 15)}
+
+
+@pytest.fixture(autouse=True)
+def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("COLUMNS", "200")
+    rows = [f'- {{id: {name}, language: xscl, query: "{query}"}}' for name, query in QUERIES.items()]
+    Path("s.yaml").write_text("\n".join([*rows, "- {id: reader, query: /result/order, stream: lost}"]))
+    write(0)
+
+
+def write(start: int) -> None:
+    for name, (kind, key, at) in DOCUMENTS.items():
+        Path(f"{name}.xml").write_text(f"<{kind} at='{start + at}'><id>{key}</id></{kind}>")
+
+
+def match(*options: str) -> Result:
+    return CliRunner().invoke(main, ["match", "-s", "s.yaml", "--timestamp", "/*/@at", *options, "*.xml"])
+
+
+def found(result: Result) -> list[tuple[str, str]]:
+    lines = json_lines(result.stdout)
+    return sorted((line["subscription_id"], "".join(name[0] for name in line.get("documents", ()))) for line in lines)
+
+
+DUE_AT_THE_END = [("next", "cd"), ("reader", ""), ("shipped", "ba"), ("twice", "d"), ("unshipped", "c")]
+
+
+@pytest.mark.parametrize("start", [0, 4_000_000_000])
+def test_what_is_due_at_the_largest_timestamp_is_reported(start):
+    write(start)
+    result = match("--json")
+    assert (result.exit_code, found(result)) == (codes.FOUND, DUE_AT_THE_END)
+    assert "1 deadline still open" in result.stderr
+
+
+def test_only_absences_and_totals_have_a_kind_and_a_due_time():
+    result = match("--json")
+    said = {line["subscription_id"]: (line["kind"], line["due"]) for line in json_lines(result.stdout) if "due" in line}
+    end = "1970-01-01T00:00:15+00:00"
+    assert said == {"unshipped": ("absence", end), "twice": ("total", end)}
+    assert sum("kind" in line for line in json_lines(result.stdout)) == 2
+    assert "the first due at 1970-01-01T00:00:25+00:00" in result.stderr
+
+
+def test_until_is_inclusive(monkeypatch):
+    monkeypatch.setattr(joined, "_FIRED_AT_ONCE", 1)
+    assert found(match("--json", "--until", "14")) == [("shipped", "ba")]
+    assert found(match("--json", "--until", "1970-01-01T00:00:24.999999Z")) == DUE_AT_THE_END
+    result = match("--json", "--until", "25")
+    assert found(result) == sorted([*DUE_AT_THE_END, ("reader", ""), ("unshipped", "d")])
+    assert not result.stderr
+
+
+@pytest.mark.parametrize("nodes", [[], ["--nodes"]])
+def test_people_read_what_happened(nodes):
+    shown = match(*nodes).stdout
+    assert "c.xml: nothing followed until 1970-01-01T00:00:15+00:00" in shown
+    assert "d.xml: total reached at 1970-01-01T00:00:15+00:00" in shown
+    assert "5 notifications" in shown
+
+
+def test_until_without_deadlines_is_warned_of():
+    Path("s.yaml").write_text("- {id: all, query: /order}")
+    assert "--until has no effect" in match("--until", "25").stderr
+    assert match("--until", "soon").exit_code == 2
