@@ -1,4 +1,4 @@
-"""Run the benchmarks: `python -m benchmarks [--full] [--only NAME] [--against PYTHON] [--output FOLDER]`.
+"""Run the benchmarks: `python -m benchmarks [--full] [--only NAME] [--against PYTHON] [--size N] [--output FOLDER]`.
 
 What is done is written after each benchmark: one that fails, or Ctrl-C, loses nothing of the others.
 """
@@ -29,6 +29,8 @@ BENCHMARKS = {
     "xpush": "bushy queries over protein entries (Gupta and Suciu 2003): states, hits and options of the XPush machine",
     "transformations": "FLWR expressions (Diao and Franklin 2003): what sharing brings; beside Saxon",
     "joins": "joins of pairs of documents (Hong et al. 2007): queries, equalities, leaves, feeds; beside their SQL",
+    "esper": "each operator of joins beside Esper, with one subscription for each of 10,000 customers",
+    "stateful": "each operator of joins with 100,000 thresholds and windows against 1,000; a million open deadlines",
     "shapes": "many subscriptions of one shape, of which few match: over 100 shapes, each against the bare parse",
     "plan_shapes": "10,000 transformations or joins that differ in their thresholds, against the bare parse",
     "parsing": "bare parsing, beside expat and libxml2",
@@ -54,6 +56,7 @@ BENCHMARKS = {
     "spark_joins": "joins in micro-batches on Spark, beside its own stream-stream join over the same rows",
 }
 _COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publishing", "endpoints")
+_SIZED = ("esper", "stateful")
 
 
 @click.command(epilog="\b\n" + "\n".join(f"{name}: {about}" for name, about in BENCHMARKS.items()))
@@ -65,8 +68,9 @@ _COMPARING = ("mixed", "spark_column", "spark_files", "corpora", "events", "publ
     metavar="PYTHON",
     help=f"The interpreter of another installation, measured interleaved with this one in: {', '.join(_COMPARING)}.",
 )
+@click.option("--size", type=click.IntRange(300), help=f"The number of subscriptions in: {', '.join(_SIZED)}.")
 @click.option("--output", type=click.Path(path_type=Path), default=Path(__file__).parent / "results", show_default=True)
-def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -> None:
+def main(full: bool, only: tuple[str, ...], against: str | None, size: int | None, output: Path) -> None:
     """Measure Sardonyx beside its peers and write JSON, a Markdown page and plots.
 
     Without --only all run. docs/benchmarks.md has the methods.
@@ -89,7 +93,7 @@ def main(full: bool, only: tuple[str, ...], against: str | None, output: Path) -
         try:
             for name in names:
                 progress.update(task, description=f"{name}: {BENCHMARKS[name]}")
-                options = {"against": against} if name in _COMPARING else {}
+                options = {"against": against} if name in _COMPARING else {"size": size} if name in _SIZED else {}
                 try:
                     for figure in import_module(f"benchmarks.{name}").run(full, **options):
                         figures.append(figure)

@@ -1,0 +1,69 @@
+"""What the operators of joins cost with many thresholds and windows, and what open deadlines take."""
+
+from __future__ import annotations
+
+import multiprocessing
+import statistics
+from collections.abc import Iterator
+from concurrent.futures import ProcessPoolExecutor
+from random import Random
+
+from tests.support.oracles.esper import Event
+
+from benchmarks.measure import Figure, median_ratio, resident_bytes
+from benchmarks.operators import OPERATORS, Operator, Passes, broker_of, table_of
+from sardonyx import Broker, BrokerSettings, JoinSettings, _core
+
+__all__ = ["open_deadlines", "run", "shared"]
+
+_NOTIFIED = 3
+"""So many subscriptions are typical ones, and are notified."""
+_PAGE = 10_000
+
+
+def shared(operator: Operator, count: int, customers: int, rounds: int) -> Iterator[Figure]:
+    """So many subscriptions to all customers against a hundredth of them. Both have the same notifications."""
+    random, events, sizes = Random(3), operator.events(customers, 120), (count, count // 100)
+    queries = [operator.text("", *operator.typical(random)) for _ in range(_NOTIFIED)]
+    queries += [operator.text(*operator.near_miss(random)) for _ in range(count - _NOTIFIED)]
+    both = [Passes(broker_of(queries[:size]), events) for size in sizes]
+    first, second = (sorted(each.run()[0]["notification_id"].to_pylist()) for each in both)
+    assert first, operator.name
+    assert first == second, (operator.name, len(first), len(second))
+    many, few = zip(*([each.run()[1] for each in both] for _ in range(rounds)), strict=True)
+    details = {"documents": len(events), "notifications": len(first)}
+    for size, seconds in zip(sizes, (many, few), strict=True):
+        each = statistics.median(seconds) / len(events) * 1e6
+        yield Figure("stateful", f"{operator.name}, {size:,} subscriptions", each, "µs/document", details=details)
+    yield Figure("stateful", f"{operator.name}, {count:,} against {sizes[1]:,}", median_ratio(many, few), "times", 3)
+
+
+def open_deadlines(count: int, results: bool) -> int:
+    """By how many bytes the resident memory grows while so many orders wait for their shipment."""
+    broker = Broker(BrokerSettings(joins=JoinSettings(results=results, state_bytes=2**32)))
+    broker_of([f"/order[id->a] NOT FOLLOWED BY{{a = b, {days} d}} /ship[order->b]" for days in range(1, 8)], broker)
+
+    def publish(start: int, end: int) -> int:
+        orders = [Event(n, "Purchase", (f"d{n}", f"o{n}", f"c{n % 10_000}", n % 1000)) for n in range(start, end)]
+        report = broker.publish_batch(table_of(orders), threads=1)
+        assert report.dead_letters.num_rows == report.notifications.num_rows == 0, report
+        _core.release_memory()
+        return resident_bytes()
+
+    # The first page loads the libraries.
+    before, *_, after = [publish(start, start + _PAGE) for start in range(0, _PAGE + count, _PAGE)]
+    assert broker.stats()["join_deadlines"] == _PAGE + count
+    return after - before
+
+
+def run(full: bool, size: int | None = None) -> Iterator[Figure]:
+    """With `size` subscriptions and ten times as many deadlines; by default 10,000, or 100,000 if `full`."""
+    count = size or (100_000 if full else 10_000)
+    for operator in OPERATORS:
+        yield from shared(operator, count, 2_000 if full else 300, 7 if full else 3)
+    deadlines = -(-10 * count // _PAGE) * _PAGE
+    for results in (True, False):
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            grown = process.submit(open_deadlines, deadlines, results).result()
+        title = f"memory for each of {deadlines:,} open deadlines, {'with' if results else 'without'} results"
+        yield Figure("stateful", title, grown / deadlines, "bytes", 300)
