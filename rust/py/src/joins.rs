@@ -593,33 +593,34 @@ fn witness_table(messages: &[Message<'_>]) -> Result<RecordBatch, ArrowError> {
 }
 
 fn notification_table(outcome: &Outcome) -> Result<RecordBatch, ArrowError> {
-    let mut documents = UInt32Builder::new();
-    let mut subscriptions = StringBuilder::new();
-    let mut names = StringBuilder::new();
-    let mut ids = ListBuilder::new(StringBuilder::new());
-    let mut nodes = ListBuilder::new(UInt32Builder::new());
+    let (count, all) = (outcome.notifications.len(), || outcome.notifications.iter().map(|(_, one)| one));
+    let mut documents = UInt32Builder::with_capacity(count);
+    let mut subscriptions = StringBuilder::with_capacity(count, 16 * count);
+    let mut names = StringBuilder::with_capacity(count, 32 * count);
+    let mut ids = ListBuilder::with_capacity(StringBuilder::with_capacity(2 * count, 32 * count), count);
+    let mut nodes = ListBuilder::with_capacity(UInt32Builder::with_capacity(2 * count), count);
+    let mut texts = LargeStringBuilder::with_capacity(count, 0);
+    let (mut keys, mut times) = (UInt32Builder::with_capacity(count), Int64Builder::with_capacity(count));
     // Many subscriptions may share a result.
-    let (mut texts, mut keys) = (LargeStringBuilder::new(), UInt32Builder::new());
     let mut places: HashMap<*const u8, u32> = HashMap::new();
-    let mut times = Int64Builder::new();
     for (number, notification) in &outcome.notifications {
         documents.append_value(*number);
         subscriptions.append_value(&notification.subscription_id);
         names.append_value(hexadecimal(&notification.notification_id));
         notification.documents.iter().for_each(|id| ids.values().append_value(id));
         ids.append(true);
-        notification.nodes.iter().for_each(|node| nodes.values().append_value(*node));
+        nodes.values().append_slice(&notification.nodes);
         nodes.append(true);
         keys.append_option(notification.result.as_ref().map(|text| {
-            *places.entry(text.as_ptr()).or_insert_with(|| {
+            let mut add = || {
                 texts.append_value(text);
                 texts.len() as u32 - 1
-            })
+            };
+            if Arc::strong_count(text) == 1 { add() } else { *places.entry(text.as_ptr()).or_insert_with(add) }
         }));
         times.append_value(notification.time);
     }
     let results = DictionaryArray::<UInt32Type>::try_new(keys.finish(), Arc::new(texts.finish()))?;
-    let all = || outcome.notifications.iter().map(|(_, notification)| notification);
     let kinds = StringArray::from_iter_values(all().map(|one| one.kind.name()));
     let due: Int64Array = all().map(|one| (one.kind != Kind::Match).then_some(one.time)).collect();
     let columns: Vec<(&str, ArrayRef, bool)> = vec![

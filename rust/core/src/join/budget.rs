@@ -83,6 +83,8 @@ impl Excess {
 const GROWTH: u64 = 2;
 /// From this attempt on only those are heard that had enough before.
 const LAST_ATTEMPT: u32 = 3;
+/// So many charges are only noted, which is enough for most documents.
+const UNBOOKED: usize = 16;
 
 /// What a payer has had of one resource.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,16 +109,30 @@ pub struct Purse {
     share: u64,
     is_short: bool,
     accounts: HashMap<Payer, Account, FixedState>,
+    /// The first charges of the first attempt. Who has paid them matters only if there is another attempt.
+    unbooked: Vec<(Payer, u64)>,
 }
 
 impl Purse {
     fn new(limit: u64) -> Purse {
-        Purse { limit, spent: 0, share: u64::MAX, is_short: false, accounts: HashMap::default() }
+        Purse { limit, spent: 0, share: u64::MAX, is_short: false, accounts: HashMap::default(), unbooked: Vec::new() }
     }
 
     /// Takes what a payer needs; false if it must go without. Then the attempt has failed, or the payer is left out of it:
     /// nothing needs to be done for it any more.
+    #[inline]
     pub fn charge(&mut self, payer: Payer, amount: u64) -> bool {
+        let all = self.spent.saturating_add(amount);
+        if self.share < u64::MAX || all > self.limit || self.unbooked.len() == UNBOOKED {
+            return self.charge_account(payer, amount);
+        }
+        self.unbooked.reserve_exact(UNBOOKED - self.unbooked.len());
+        self.unbooked.push((payer, amount));
+        self.spent = all;
+        true
+    }
+
+    fn charge_account(&mut self, payer: Payer, amount: u64) -> bool {
         let share = self.share;
         let account = self.accounts.entry(payer).or_insert_with(|| Account { allowance: share, ..Account::default() });
         if account.allowance == 0 {
@@ -154,6 +170,9 @@ impl Purse {
     /// Begins the next attempt, with this limit. Those take payer for whom it will probably do, cheap ones first; gives the
     /// others.
     fn restart(&mut self, limit: u64, is_last: bool) -> Vec<Payer> {
+        for (payer, amount) in self.unbooked.drain(..) {
+            self.accounts.entry(payer).or_insert(Account { allowance: u64::MAX, ..Account::default() }).spent += amount;
+        }
         for account in self.accounts.values_mut().filter(|account| account.allowance > 0) {
             account.need = account.spent.saturating_add(account.missing.saturating_mul(GROWTH));
             account.was_enough = account.missing == 0;

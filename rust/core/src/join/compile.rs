@@ -11,6 +11,7 @@ use crate::xpath::parser::StaticContext;
 use crate::xscl::ast::{self, Aggregate, JoinQuery, NodeAt, Normal, Operator, OperatorKind, Select};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The path of the root of what a query found.
@@ -285,7 +286,7 @@ pub(super) fn pair(
         let edges = edges.iter().map(|edge| &parts.edges[*edge]);
         edges.map(|edge| parts.operands[if is_left { edge.left } else { edge.right }].definition).collect()
     };
-    let outputs: Box<[Output]> = given.iter().map(output).collect();
+    let outputs: SmallVec<[Output; 2]> = given.iter().map(output).collect();
     wanted.extend(
         outputs.iter().map(|output| output.definition).filter(|id| parts.definitions[*id].key.parent.is_some()),
     );
@@ -343,7 +344,7 @@ pub(super) fn total(
 
 /// A query of one block.
 pub(super) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held) -> Compiled {
-    let outputs: Box<[Output]> =
+    let outputs: SmallVec<[Output; 2]> =
         given.iter().map(|at| Output { is_left: false, definition: tuple.known[at] }).collect();
     let definitions: Vec<DefinitionId> = outputs.iter().map(|output| output.definition).collect();
     let root = parts.sources[tuple.source].definitions[0];

@@ -26,6 +26,10 @@ impl Crowds {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.members.size()
+    }
+
     pub(super) fn crowd_of(&self, subscription: SubscriptionId) -> Option<u64> {
         self.by_subscription.get(&subscription).map(|member| member.crowd)
     }

@@ -172,7 +172,7 @@ impl State {
     /// Joins the tuples that wait, and what chains find with them, and keeps them.
     fn join_waiting(&mut self, mut run: Joining<'_>) -> Result<Joined, StateFull> {
         let population = run.population;
-        let mut done = Vec::with_capacity(run.waiting.len());
+        let mut done = SmallVec::<[Tuple; 2]>::new();
         while let Some(tuple) = run.waiting.pop_front() {
             if let Some(mut shard) = self.shard.take() {
                 let fetched = shard.fetch(population, self, &tuple);
@@ -233,11 +233,14 @@ impl State {
             self.stamp = 1;
         }
         let lists = self.lists(run, tuple, is_left, &payer);
+        if lists.is_empty() {
+            return;
+        }
         let touched = self.touch(run, &lists, &payer);
         self.complete(run, lists, &touched, &payer);
         self.counters.pairs += touched.len() as u64;
         let mut last: Option<((SetId, u32), Arc<Decided>)> = None;
-        for other in touched {
+        for other in touched.iter().copied() {
             if run.budget.cost.is_spent() {
                 return;
             }
@@ -271,7 +274,6 @@ impl State {
                 run.joined.count += (followed + joined) as u64;
                 continue;
             }
-            let decided = decided.clone();
             for candidate in decided.followed[..followed].iter().chain(&decided.joined[..joined]) {
                 if candidate.since <= version {
                     self.pair(run, candidate, tuple, other, is_left);
@@ -337,8 +339,8 @@ impl State {
     }
 
     /// The tuples on the lists that are walked, each with the set of the edges of these in its head.
-    fn touch(&mut self, run: &mut Joining<'_>, lists: &Lists<'_>, payer: &Payer) -> Vec<TupleId> {
-        let mut touched = Vec::new();
+    fn touch(&mut self, run: &mut Joining<'_>, lists: &Lists<'_>, payer: &Payer) -> SmallVec<[TupleId; 8]> {
+        let mut touched = SmallVec::new();
         for list in &lists.walked {
             let is_paid = run.budget.cost.charge(list.payer.clone(), POSTING * list.length as u64);
             if !is_paid || !self.pay_for_decisions(run, payer) {

@@ -3,7 +3,7 @@
 use super::buckets::{Serial, serial_reason};
 use super::parts::{OperandId, Reading, SourceId, SourceKind};
 use super::population::Population;
-use super::publish::{Message, Wanted, publish};
+use super::publish::{Message, Outcome, Wanted, publish};
 use super::query::Subscription;
 use super::state::{Settings, State};
 use super::time::duration;
@@ -206,7 +206,8 @@ fn is_joined(alone: &Population, documents: &[GivenDocument<'_>]) -> bool {
         now: candidate.document.now(),
         witnesses,
     });
-    let outcome = publish(alone, &mut state, messages.collect(), Wanted { counts_only: false, output_bytes: u64::MAX });
+    let (wanted, mut outcome) = (Wanted { counts_only: false, output_bytes: u64::MAX }, Outcome::default());
+    publish(alone, &mut state, &mut messages.collect::<Vec<_>>(), wanted, &mut outcome);
     outcome.notifications.iter().any(|(_, notification)| {
         notification.documents.iter().map(|id| &**id).eq(documents.iter().map(|candidate| candidate.id))
     })

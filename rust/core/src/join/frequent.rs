@@ -110,11 +110,18 @@ struct Counted {
 #[derive(Default)]
 pub(super) struct Lists<'p> {
     /// Those to be walked.
-    pub(super) walked: Vec<List<'p>>,
+    pub(super) walked: SmallVec<[List<'p>; 2]>,
     /// Those that are passed over.
     skipped: Vec<List<'p>>,
     /// The place of the one among them whose tuples are counted, and their groups.
     counted: Option<(usize, Vec<Counted>)>,
+}
+
+impl Lists<'_> {
+    /// Whether no tuple has a value of the new one.
+    pub(super) fn is_empty(&self) -> bool {
+        self.walked.is_empty() && self.skipped.is_empty()
+    }
 }
 
 impl State {
@@ -155,16 +162,16 @@ impl State {
         payer: &Payer,
     ) -> Lists<'p> {
         let parts = run.population.parts();
-        let mut lists = Vec::new();
+        let mut lists = SmallVec::<[List<'p>; 2]>::new();
         let mut before = None;
         for cell in &tuple.cells {
             if before.replace((cell.operand, cell.value)) == Some((cell.operand, cell.value)) {
                 continue;
             }
-            let Some(operand) = parts.operands.get(cell.operand) else { continue };
-            let partners = if is_left { &operand.as_left } else { &operand.as_right };
             let length = self.values.postings(cell.value).len();
-            if length > 0 && !partners.is_empty() {
+            let Some(operand) = parts.operands.get(cell.operand).filter(|_| length > 0) else { continue };
+            let partners = if is_left { &operand.as_left } else { &operand.as_right };
+            if !partners.is_empty() {
                 let is_found = matches!(payer, Payer::Chain(_));
                 let payer = if is_found { payer.clone() } else { Payer::Definition(operand.definition) };
                 lists.push(List { value: cell.value, partners, length, payer });
@@ -184,7 +191,7 @@ impl State {
         tuple: &Tuple,
         is_left: bool,
         payer: &Payer,
-        mut lists: Vec<List<'p>>,
+        mut lists: SmallVec<[List<'p>; 2]>,
     ) -> Lists<'p> {
         let population = run.population;
         lists.sort_by_key(|list| std::cmp::Reverse(list.length));
@@ -224,7 +231,7 @@ impl State {
         let length = |lists: &[List<'_>]| lists.iter().map(|list| list.length).sum::<usize>();
         if length(&chosen.skipped) <= length(&chosen.walked) {
             // Asking those that are walked for the other values would take as long as walking all.
-            chosen.walked.append(&mut chosen.skipped);
+            chosen.walked.extend(chosen.skipped.drain(..));
             chosen.counted = None;
         }
         chosen

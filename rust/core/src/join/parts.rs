@@ -9,7 +9,7 @@ use super::bounds::BoundIndex;
 use super::deadlines::TimedReaders;
 use super::paths::PathId;
 use super::query::Way;
-use super::shared::{SharedMap, SharedSlab};
+use super::shared::{Numbers, SharedMap, SharedSlab};
 use super::totals::Groupings;
 use crate::xscl::ast::Normal;
 use foldhash::fast::FixedState;
@@ -48,27 +48,29 @@ pub struct Source {
     /// What it is.
     pub kind: SourceKind,
     /// Its definitions, the root first.
-    pub definitions: Vec<DefinitionId>,
+    pub definitions: Numbers,
     slots: u32,
     free_slots: Vec<u32>,
     /// Queries of one block that read it, sorted.
-    pub singles: Vec<QueryId>,
+    pub singles: Numbers,
     /// Totals over it, sorted.
-    pub totals: Vec<QueryId>,
+    pub totals: Numbers,
     /// The same by what they add up, once a document has asked for them.
     pub(super) groupings: OnceLock<Arc<Groupings>>,
     /// Windows of the queries that have it left of an operator, and how often.
     pub left: BTreeMap<i64, u32>,
     /// The same for `JOIN`s that have it right.
     pub right: BTreeMap<i64, u32>,
+    /// The longest of the windows in `left` and `right`.
+    longest: Option<i64>,
     /// How many other operators have it right.
     pub followers: u32,
     /// Queries that have bounds on its measures, sorted. They are in none of the fields above.
-    pub bounded: Vec<QueryId>,
+    pub bounded: Numbers,
     /// The same by their bounds, once a document has asked for them.
     pub(super) by_bounds: OnceLock<Arc<BoundedReaders>>,
     /// The `NEXT` and absence queries that have it on either side, sorted. They may be in `bounded`, but in no other field.
-    pub timed: Vec<QueryId>,
+    pub timed: Numbers,
     /// The same by their shapes, once a document has asked for them.
     pub(super) by_shapes: OnceLock<Arc<TimedReaders>>,
     users: u32,
@@ -97,13 +99,15 @@ impl Source {
         !self.timed.is_empty() || !self.totals.is_empty()
     }
 
+    /// Must follow each change of `left` and `right`.
+    pub(super) fn note_windows(&mut self) {
+        let windows = self.left.last_key_value().into_iter().chain(self.right.last_key_value());
+        self.longest = windows.map(|(window, _)| *window).max();
+    }
+
     /// How long after its timestamp the queries without bounds need a tuple; None if none does.
     pub(super) fn longest_window(&self) -> Option<i64> {
-        let windows = self.left.last_key_value().into_iter().chain(self.right.last_key_value());
-        windows
-            .map(|(window, _)| *window)
-            .chain((self.followers > 0 || !self.timed.is_empty()).then_some(AS_FOLLOWER))
-            .max()
+        self.longest.max((self.followers > 0 || !self.timed.is_empty()).then_some(AS_FOLLOWER))
     }
 }
 
@@ -129,7 +133,7 @@ pub struct Definition {
     /// nothing: queries look only at tuples that came after them.
     pub slot: u32,
     /// Its operands.
-    pub operands: Vec<OperandId>,
+    pub operands: Numbers,
     /// Its path from the root of a document; None for what a query found.
     pub from_root: Option<PathId>,
     /// Whether it is one of the filters by which a document finds the definitions that it has nodes for.
@@ -209,18 +213,19 @@ impl Parts {
         }
         let id = self.sources.insert(Source {
             kind: kind.clone(),
-            definitions: Vec::new(),
+            definitions: Numbers::new(),
             slots: 0,
             free_slots: Vec::new(),
-            singles: Vec::new(),
-            totals: Vec::new(),
+            singles: Numbers::new(),
+            totals: Numbers::new(),
             groupings: OnceLock::new(),
             left: BTreeMap::new(),
             right: BTreeMap::new(),
+            longest: None,
             followers: 0,
-            bounded: Vec::new(),
+            bounded: Numbers::new(),
             by_bounds: OnceLock::new(),
-            timed: Vec::new(),
+            timed: Numbers::new(),
             by_shapes: OnceLock::new(),
             users: 1,
         });
@@ -243,7 +248,7 @@ impl Parts {
         let id = self.definitions.insert(Definition {
             key: key.clone(),
             slot,
-            operands: Vec::new(),
+            operands: Numbers::new(),
             from_root,
             is_listed: false,
             loosest: Way::new(),

@@ -14,7 +14,7 @@ use super::parts::{
 use super::paths::{PathId, Paths};
 use super::query::{Held, Output, Query, QueryKey, Shape, Subscription, SubscriptionId, TotalNames};
 use super::search::Scratch;
-use super::shared::{SharedMap, SharedSlab, add_sorted, remove_sorted};
+use super::shared::{Numbers, SharedMap, SharedSlab, add_sorted, remove_sorted};
 use super::trie::SetTrie;
 use super::tuple::Tuple;
 use super::values::Values;
@@ -303,6 +303,11 @@ impl Population {
         self.ids.get(id).map(|number| &self.subscriptions[*number])
     }
 
+    /// How many subscriptions are in a crowd.
+    pub fn crowded(&self) -> usize {
+        self.crowds.len()
+    }
+
     /// The crowd of a subscription, if it is in one.
     pub fn crowd_of(&self, id: &str) -> Option<u64> {
         self.crowds.crowd_of(*self.ids.get(id)?)
@@ -483,7 +488,7 @@ impl Population {
             query,
             namespaces,
             stream,
-            steps: steps.into(),
+            steps: Numbers::from_slice(&steps),
             shape,
             total,
             publish,
@@ -637,7 +642,7 @@ impl Population {
                 .iter()
                 .all(|output| self.parts.definitions[output.definition].key.parent.is_none()),
             since: self.version,
-            subscriptions: Vec::new(),
+            subscriptions: Numbers::new(),
             found: None,
             held: step.held,
             users: 1,
@@ -700,6 +705,7 @@ impl Population {
             } else {
                 source.followers = source.followers.wrapping_add_signed(change);
             }
+            source.note_windows();
         }
     }
 

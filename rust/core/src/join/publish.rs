@@ -16,6 +16,7 @@ use crate::document::parse_str;
 use crate::transform::error::TransformError;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -159,11 +160,17 @@ pub struct Outcome {
 
 impl Outcome {
     /// Adds what the next batch led to.
-    pub fn add(&mut self, next: Outcome) {
-        self.notifications.extend(next.notifications);
-        self.derived.extend(next.derived);
-        self.refused.extend(next.refused);
-        self.failures.extend(next.failures);
+    #[inline]
+    pub fn add(&mut self, mut next: Outcome) {
+        fn append<T>(all: &mut Vec<T>, more: &mut Vec<T>) {
+            if !more.is_empty() {
+                all.append(more);
+            }
+        }
+        append(&mut self.notifications, &mut next.notifications);
+        append(&mut self.derived, &mut next.derived);
+        append(&mut self.refused, &mut next.refused);
+        append(&mut self.failures, &mut next.failures);
         self.repetitions += next.repetitions;
         self.pairs += next.pairs;
         self.count += next.count;
@@ -180,9 +187,14 @@ pub struct Wanted {
     pub output_bytes: u64,
 }
 
-/// Publishes the documents of one batch: none makes another late.
-pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Message<'_>>, wanted: Wanted) -> Outcome {
-    let mut outcome = Outcome::default();
+/// Publishes the documents of one batch, and takes their witnesses: none makes another late.
+pub fn publish(
+    population: &Population,
+    state: &mut State,
+    batch: &mut [Message<'_>],
+    wanted: Wanted,
+    outcome: &mut Outcome,
+) {
     if let Some(arrival) = batch.iter().map(|message| message.arrival).max() {
         state.arrive(arrival);
     }
@@ -191,27 +203,32 @@ pub fn publish(population: &Population, state: &mut State, mut batch: Vec<Messag
     // The largest clock, with the number of its document and the time at which that is joined.
     let mut latest: Option<(i64, u32, i64)> = None;
     // Timestamps do not depend on how far the clock has moved within the batch.
-    let (before, mut batch) = (state.clock(), batch.into_iter().peekable());
+    let (before, mut batch) = (state.clock(), batch.iter_mut().peekable());
     while let Some(message) = batch.next() {
-        if let Some(refusal) = unbelievable(state.settings(), &message) {
+        if let Some(refusal) = unbelievable(state.settings(), message) {
             outcome.refused.push((message.number, refusal));
             continue;
         }
-        let Message { number, stream, id, time, arrival, now, version, witnesses } = message;
+        let Message { number, stream, id, time, arrival, now, version, .. } = *message;
         let (time, clock) = stamped(before, time, arrival);
         latest = latest.max(Some((clock, number, now)));
-        let Witnesses { tuples, unsearched } = witnesses;
+        let Witnesses { tuples, unsearched } = std::mem::take(&mut message.witnesses);
         let arrived = Arrived { stream: stream.map(Arc::from), id: id.into(), time, version, tuples };
+        let next = batch.peek().map(|next| next.time);
+        // Timers publish documents that are older than the clock.
+        if !population.has_deadlines() {
+            state.horizon = next.map_or(clock, |next| next.min(clock)).saturating_sub(state.settings().lateness_us);
+        }
         outcome.add(hear_all(population, state, number, &arrived, now, unsearched, wanted));
+        state.horizon = i64::MIN;
         // Time passes as far as that makes no other document of the batch late, so that watches end early.
-        if population.has_deadlines() && batch.peek().is_some_and(|next| clock < next.time) {
+        if population.has_deadlines() && next.is_some_and(|next| clock < next) {
             outcome.add(move_clock(population, state, clock, number, now, wanted));
         }
     }
     if let Some((clock, number, now)) = latest {
         outcome.add(move_clock(population, state, clock, number, now, wanted));
     }
-    outcome
 }
 
 /// Fires what a document's clock makes due, and then moves the watermark.
@@ -365,6 +382,8 @@ struct Asker {
     shares_with: Option<SubscriptionId>,
 }
 
+type Askers = SmallVec<[Asker; 2]>;
+
 /// One attempt to join a document.
 struct Hearing<'h> {
     population: &'h Population,
@@ -446,9 +465,12 @@ impl Hearing<'_> {
 
     /// Makes notifications of what was found.
     fn tell(&mut self, found: &[Found]) {
-        let population = self.population;
-        let mut told = Vec::new();
-        let mut askers: HashMap<QueryId, Vec<Asker>, FixedState> = HashMap::default();
+        if found.is_empty() {
+            return;
+        }
+        let (population, is_alone) = (self.population, found.len() == 1);
+        let mut told = SmallVec::<[(Asker, &Found); 2]>::new();
+        let mut known: HashMap<QueryId, Askers, FixedState> = HashMap::default();
         for found in found {
             if self.budget.cost.is_spent() {
                 return;
@@ -456,10 +478,11 @@ impl Hearing<'_> {
             let length: usize = found.named_documents().iter().map(|document| NAME_BYTES + document.id.len()).sum();
             let (mut bytes, mut cost) =
                 (NOTIFICATION_BYTES + length, NOTIFICATION + BLOCK * found.named_documents().len() as u64);
-            let askers = askers.entry(found.query).or_insert_with(|| {
+            let mut first = || {
                 (bytes, cost) = (bytes.saturating_sub(FREE_BYTES), 0);
                 self.askers(found.query)
-            });
+            };
+            let askers = if is_alone { &first() } else { &*known.entry(found.query).or_insert_with(first) };
             let is_there = |asker: &&Asker| {
                 (found.since..=found.version).contains(&population.subscriptions()[asker.number].since)
             };
@@ -483,11 +506,11 @@ impl Hearing<'_> {
     }
 
     /// The subscriptions of a query that are not left out.
-    fn askers(&self, query: QueryId) -> Vec<Asker> {
+    fn askers(&self, query: QueryId) -> Askers {
         let population = self.population;
         let all = population.queries()[query].subscriptions.iter().copied();
         let all = all.filter(|number| !self.budget.is_left_out(&Payer::Subscription(*number)));
-        let mut askers: Vec<Asker> = all.map(|number| Asker { number, shares_with: None }).collect();
+        let mut askers: Askers = all.map(|number| Asker { number, shares_with: None }).collect();
         if askers.len() > 1 {
             // Their results are the same if their constructors are.
             let mut firsts: HashMap<Vec<u8>, usize, FixedState> = HashMap::default();
@@ -570,7 +593,7 @@ impl Hearing<'_> {
             subscription_id: subscription.id.clone(),
             documents: found.named_documents().iter().map(|document| document.id.clone()).collect(),
             notification_id: name,
-            nodes: found.nodes.to_vec(),
+            nodes: found.nodes.clone(),
             result: text.filter(|_| wants_results),
             time,
             kind: Kind::of(found),

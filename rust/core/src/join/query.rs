@@ -4,6 +4,7 @@ use super::bounds::Bound;
 use super::conditions::{Condition, FormId};
 use super::parts::{DefinitionId, EdgeId, OperandId, Parts, Reading, SourceId};
 use super::population::Registration;
+use super::shared::Numbers;
 use crate::transform::program::Standalone;
 use crate::xpath::parser::QueryLimits;
 use crate::xquery::parser::StaticContext;
@@ -29,7 +30,7 @@ pub struct QueryKey {
     /// The source right of it.
     pub right: SourceId,
     /// The nodes that are given out.
-    pub outputs: Box<[Output]>,
+    pub outputs: SmallVec<[Output; 2]>,
     /// What the thresholds in its blocks ask, sorted.
     pub bounds: Box<[Bound]>,
     /// The `WHERE` of its operator.
@@ -114,7 +115,7 @@ pub struct Query {
     /// The version since which it is there.
     pub since: u64,
     /// The subscriptions that it is the last step of, sorted.
-    pub subscriptions: Vec<SubscriptionId>,
+    pub subscriptions: Numbers,
     /// The source that it is left of another operator.
     pub found: Option<SourceId>,
     pub(super) held: Held,
@@ -185,7 +186,7 @@ pub struct Subscription {
     /// The stream of its blocks that name none.
     pub stream: Option<Arc<str>>,
     /// Its steps, left to right; what the last one finds are its results.
-    pub steps: Box<[u32]>,
+    pub steps: Numbers,
     /// What its notifications hold.
     pub shape: Shape,
     /// The names in the result of a total.

@@ -1,6 +1,7 @@
 //! From what was found to notifications: their names and, if asked for, their XML.
 
 use super::budget::{Budget, Payer};
+use super::node_choice::Given;
 use super::query::{Shape, Subscription};
 use super::state::{Found, FoundDocument};
 use crate::document::{Document, Limits, NodeId, Serializer, parse_str};
@@ -53,11 +54,11 @@ pub struct Notification {
     /// The subscription.
     pub subscription_id: Arc<str>,
     /// The ids of the documents, one for each block.
-    pub documents: Vec<Arc<str>>,
+    pub documents: SmallVec<[Arc<str>; 2]>,
     /// Its stable name.
     pub notification_id: [u8; 16],
     /// The nodes that it is about, by number in their documents.
-    pub nodes: Vec<NodeId>,
+    pub nodes: Given,
     /// Its result, if results are made; subscriptions that ask the same share it.
     pub result: Option<Arc<str>>,
     /// The latest timestamp of its documents; of an absence, the end of its window.
@@ -96,8 +97,13 @@ pub fn notification_id(subscription_id: &str, found: &Found) -> [u8; 16] {
 
 /// A notification's name as text.
 pub fn hexadecimal(id: &[u8; 16]) -> String {
-    let digit = |half: u8| char::from_digit(half.into(), 16).unwrap_or_default();
-    id.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)] & 0x7f);
+    let mut text = String::with_capacity(2 * id.len());
+    for byte in id {
+        text.push(digit(byte >> 4));
+        text.push(digit(byte & 15));
+    }
+    text
 }
 
 /// So many bytes are copied, and read, for what a unit of the budget costs.

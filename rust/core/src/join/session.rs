@@ -228,15 +228,16 @@ impl Session {
         self.join_all(&population, &mut state, messages, how)
     }
 
-    fn join_all(&self, population: &Population, state: &mut State, messages: Vec<Message<'_>>, how: How) -> Outcome {
+    fn join_all(
+        &self,
+        population: &Population,
+        state: &mut State,
+        mut messages: Vec<Message<'_>>,
+        how: How,
+    ) -> Outcome {
         let mut total = Outcome::default();
-        if how.together {
-            total = publish(population, state, messages, how.wanted);
-        } else {
-            for message in messages {
-                total.add(publish(population, state, vec![message], how.wanted));
-            }
-        }
+        let length = if how.together { messages.len().max(1) } else { 1 };
+        messages.chunks_mut(length).for_each(|batch| publish(population, state, batch, how.wanted, &mut total));
         self.note(state);
         total
     }

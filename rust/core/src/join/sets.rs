@@ -11,11 +11,12 @@ use super::population::Population;
 use crate::xscl::ast::OperatorKind;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Number of a set of edges.
 pub type SetId = u32;
-/// Number of a class; never used twice.
+/// Number of a class; it always stands for the same source and slots.
 pub type ClassId = u32;
 
 /// The set without edges.
@@ -44,7 +45,7 @@ pub struct PossibleQuery {
 #[derive(Debug, Default)]
 pub struct Decided {
     /// `FOLLOWED BY`
-    pub followed: Vec<PossibleQuery>,
+    pub followed: SmallVec<[PossibleQuery; 1]>,
     /// `JOIN`
     pub joined: Vec<PossibleQuery>,
     /// The same two for queries with bounds, which are in neither list.
@@ -91,23 +92,40 @@ pub type ClassKey = (SourceId, Box<[u32]>);
 /// The classes of the tuples in the state.
 #[derive(Debug, Default)]
 pub struct Classes {
+    /// By source, the users of its class in which every definition has one node. Most tuples are of such a class; its
+    /// number is that of the source with [`REGULAR`] set.
+    regular: Vec<u32>,
+    /// How many of those have a user.
+    used: usize,
+    /// The other classes, with their users.
     ids: HashMap<Arc<ClassKey>, (ClassId, u32), FixedState>,
     keys: HashMap<ClassId, Arc<ClassKey>, FixedState>,
     next: ClassId,
-    /// How many of them have no user.
+    /// How many of these have no user.
     idle: usize,
 }
+
+const REGULAR: ClassId = 1 << 31;
 
 impl Classes {
     /// The class, one more user counted.
     pub fn acquire(&mut self, key: ClassKey) -> ClassId {
+        if key.1.is_empty() {
+            let source = key.0 as usize;
+            if self.regular.len() <= source {
+                self.regular.resize(source + 1, 0);
+            }
+            self.used += usize::from(self.regular[source] == 0);
+            self.regular[source] += 1;
+            return key.0 | REGULAR;
+        }
         if let Some((id, users)) = self.ids.get_mut(&key) {
             self.idle -= usize::from(*users == 0);
             *users += 1;
             return *id;
         }
         let (id, key) = (self.next, Arc::new(key));
-        self.next += 1;
+        self.next = (self.next + 1) % REGULAR;
         self.ids.insert(key.clone(), (id, 1));
         self.keys.insert(id, key);
         id
@@ -115,21 +133,31 @@ impl Classes {
 
     /// One user less.
     pub fn release(&mut self, id: ClassId) {
-        let key = self.keys[&id].clone();
-        if let Some((_, users)) = self.ids.get_mut(&key) {
+        if id >= REGULAR {
+            let users = &mut self.regular[(id - REGULAR) as usize];
+            *users -= 1;
+            self.used -= usize::from(*users == 0);
+            return;
+        }
+        if let Some((_, users)) = self.ids.get_mut(&self.keys[&id]) {
             *users -= 1;
             self.idle += usize::from(*users == 0);
         }
-        if self.idle > IDLE_CLASSES.max(self.count()) {
+        if self.idle > IDLE_CLASSES.max(self.ids.len() - self.idle) {
             self.ids.retain(|_, (_, users)| *users > 0);
             self.keys.retain(|_, key| self.ids.contains_key(key));
             self.idle = 0;
         }
     }
 
+    /// The slots of the definitions that have not exactly one node in the tuples of a class.
+    fn irregular(&self, id: ClassId) -> &[u32] {
+        if id >= REGULAR { &[] } else { &self.keys[&id].1 }
+    }
+
     /// How many classes have a user.
     pub fn count(&self) -> usize {
-        self.ids.len() - self.idle
+        self.used + self.ids.len() - self.idle
     }
 }
 
@@ -274,12 +302,12 @@ impl Decisions {
             return known.clone();
         }
         self.misses += 1;
-        let (left_key, right_key) = (&classes.keys[&left], &classes.keys[&right]);
+        let (left_slots, right_slots) = (classes.irregular(left), classes.irregular(right));
         let mut decided = Decided { is_plain: true, ..Decided::default() };
         let (mut bounded, mut conditioned) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         for id in self.queries(population, set) {
             let query = &population.queries()[id];
-            let needs_nodes = share(&query.left.sensitive, &left_key.1) || share(&query.right.sensitive, &right_key.1);
+            let needs_nodes = share(&query.left.sensitive, left_slots) || share(&query.right.sensitive, right_slots);
             let candidate = PossibleQuery { window: query.key.window, query: id, since: query.since, needs_nodes };
             decided.newest = decided.newest.max(query.since);
             let publishes =

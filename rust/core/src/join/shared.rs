@@ -11,15 +11,18 @@ use std::sync::Arc;
 /// A map whose copies share what is equal.
 pub type SharedMap<K, V> = HashTrieMapSync<K, V, FixedState>;
 
+/// Numbers of which there are mostly few. These lie in their owner, so that reading them misses no further cache line.
+pub type Numbers = SmallVec<[u32; 4]>;
+
 /// Adds a number to a sorted list.
-pub fn add_sorted(list: &mut Vec<u32>, number: u32) {
+pub fn add_sorted(list: &mut Numbers, number: u32) {
     if let Err(place) = list.binary_search(&number) {
         list.insert(place, number);
     }
 }
 
 /// Takes a number out of a sorted list.
-pub fn remove_sorted(list: &mut Vec<u32>, number: u32) {
+pub fn remove_sorted(list: &mut Numbers, number: u32) {
     if let Ok(place) = list.binary_search(&number) {
         list.remove(place);
     }

@@ -182,6 +182,8 @@ pub struct State {
     pub(super) decisions: Decisions,
     pub(super) stamp: u32,
     pub(super) newest: i64,
+    /// While a document is joined: a watermark that follows at once, and before which nothing is joined until then.
+    pub(super) horizon: i64,
     pub(super) counters: Counters,
     pub(super) timers: Timers,
     pub(super) flows: Arc<Flows>,
@@ -228,6 +230,7 @@ impl State {
             decisions: Decisions::default(),
             stamp: 0,
             newest: i64::MIN,
+            horizon: i64::MIN,
             counters: Counters::default(),
             timers: Timers::default(),
             flows: Arc::default(),
@@ -340,7 +343,7 @@ impl State {
             self.counters.late += 1;
             return Admission::Late(watermark);
         }
-        if self.seen.contains(&arrived.key()) {
+        if self.seen.last().is_some_and(|(last, _)| *last >= arrived.time) && self.seen.contains(&arrived.key()) {
             self.counters.repetitions += 1;
             return Admission::Repetition;
         }
@@ -367,7 +370,9 @@ impl State {
         }
         self.clock = Some(time);
         let Some(watermark) = self.watermark() else { return };
-        self.seen = self.seen.split_off(&(watermark, (None, Arc::from(""))));
+        while self.seen.first().is_some_and(|(time, _)| *time < watermark) {
+            self.seen.pop_first();
+        }
         while let Some(Reverse((until, tuple, serial))) = self.expiry.peek().copied() {
             if until >= watermark {
                 break;
@@ -458,17 +463,11 @@ impl State {
             let operand = population.parts().operands.get(witness.operand);
             operand.is_some_and(|operand| purse.charge(Payer::Definition(operand.definition), VALUE))
         };
-        let mut cells: Vec<Cell> = witness
-            .values
-            .iter()
-            .filter(&mut is_paid)
-            .map(|witness| Cell {
-                operand: witness.operand,
-                binding: witness.binding,
-                value: self.values.acquire(&witness.value),
-                place: NOT_POSTED,
-            })
-            .collect();
+        let mut cells = Vec::with_capacity(witness.values.len());
+        for Witness { operand, binding, value } in witness.values.iter().filter(&mut is_paid) {
+            let value = self.values.acquire(value);
+            cells.push(Cell { operand: *operand, binding: *binding, value, place: NOT_POSTED });
+        }
         cells.sort_unstable_by_key(|cell| (cell.operand, cell.value, cell.binding));
         let part = Part {
             document,
@@ -532,6 +531,10 @@ impl State {
             return self.fresh.push((serial, id));
         }
         match until.filter(|until| self.watermark().is_none_or(|watermark| watermark <= *until)) {
+            Some(until) if until < self.horizon => {
+                self.counters.expired += 1;
+                self.discard(tuple);
+            }
             Some(until) => _ = self.keep_until(population, tuple, until),
             None => self.discard(tuple),
         }

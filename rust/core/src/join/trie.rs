@@ -1,14 +1,14 @@
 //! Queries by the set of their edges, so that those whose edges all hold are found without looking at the others.
 
 use super::parts::{EdgeId, QueryId};
-use super::shared::{SharedSlab, add_sorted, remove_sorted};
+use super::shared::{Numbers, SharedSlab, add_sorted, remove_sorted};
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 #[derive(Clone, Debug, Default)]
 struct Node {
     children: HashMap<EdgeId, u32, FixedState>,
-    queries: Vec<QueryId>,
+    queries: Numbers,
 }
 
 /// A trie over sorted sets of edges (Hoffmann & Koehler, "A new method to index and query sets", IJCAI 1999).

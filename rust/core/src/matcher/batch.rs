@@ -105,9 +105,11 @@ pub fn process_first_documents<W, T: Send>(
     let next = AtomicUsize::new(0);
     // Every document that is taken is processed, so that the outcomes have no gap.
     let taken = if size_limit.is_some() { 1 } else { CHUNK };
+    let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
+    let expected = if size_limit.is_some() { 0 } else { documents.len() / threads };
     let read = |parser: &mut Parser| {
         let mut own = worker();
-        let mut done: Vec<(usize, Result<T, DocumentError>)> = Vec::new();
+        let mut done: Vec<(usize, Result<T, DocumentError>)> = Vec::with_capacity(expected);
         while size_limit.is_none_or(|own| own.size() < own.limit) {
             let start = next.fetch_add(taken, Ordering::Relaxed);
             if start >= documents.len() {
@@ -122,7 +124,6 @@ pub fn process_first_documents<W, T: Send>(
         done
     };
     let work = || Parser::with_cached(limits, read);
-    let threads = threads.clamp(1, documents.len().div_ceil(CHUNK).max(1));
     if threads == 1 {
         return work().into_iter().map(|(_, outcome)| outcome).collect();
     }

@@ -220,7 +220,7 @@ impl View {
     }
 
     fn count_joins(&self, ids: &[&str], census: &mut Census<'_>) {
-        if self.joins.len() < MANY {
+        if self.joins.crowded() < MANY {
             return;
         }
         for (place, id) in ids.iter().enumerate() {

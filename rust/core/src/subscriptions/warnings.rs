@@ -3,6 +3,7 @@
 use super::View;
 use super::screening::{Screen, Suspect};
 use crate::index::{self, Segment, Signature};
+use crate::join::query::Shape;
 use crate::transform::expression_warning;
 use crate::xpath::ast::{Cell, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::Printer;
@@ -137,7 +138,10 @@ impl View {
     fn join_warning(&self, id: &str) -> Option<String> {
         // Most joins are not worth parsing again.
         let words = ["matches", "replace", "tokenize", "mod"];
-        let join = self.joins.find(id).filter(|join| words.iter().any(|word| join.query.contains(word)))?;
+        let join = self.joins.find(id).filter(|join| !matches!(join.shape, Shape::Roots))?;
+        if !words.iter().any(|word| join.query.contains(word)) {
+            return None;
+        }
         let namespaces: Vec<(&str, &str)> = join.namespaces.iter().map(|(prefix, uri)| (&**prefix, &**uri)).collect();
         let context = xquery::parser::StaticContext { namespaces: &namespaces, limits: CHECKING };
         match xscl::parser::parse(&join.query, &context).ok()?.select {
