@@ -313,7 +313,7 @@ class Maker:
         random = self.random
         subscriptions = [self.subscription(number) for number in range(self.population())]
         cuts = self.batches(random.randint(5, 25))
-        actions = [self.registration(each) for each in subscriptions if not self.chance(0.12)]
+        actions = [self.registration(each) for each in subscriptions if not self.registers_later()]
         waiting = [each for each in subscriptions if not any(each is action.subscription for action in actions)]
         known = [action.subscription.id for action in actions if action.subscription is not None]
         for messages in cuts:
@@ -331,6 +331,9 @@ class Maker:
 
     def population(self) -> int:
         return self.random.choice((1, 2, 3, 3, 4, 5, 6))
+
+    def registers_later(self) -> bool:
+        return self.chance(0.12)
 
     def registration(self, subscription: Subscription) -> Action:
         text = to_text(subscription.query, Random(self.random.random()))

@@ -193,6 +193,7 @@ class PlainMaker(_OverTime):
         )
         self.alphabet = self.random.choice((*NUMBERS, NUMBERS[1]))
         self.families: list[tuple[list[str], Query]] = []
+        self.queries: list[Query] = []
 
     def population(self) -> int:
         return self.random.choice((2, 4, 6, 10))
@@ -210,7 +211,21 @@ class PlainMaker(_OverTime):
         )
 
     def subscription(self, number: int) -> Subscription:
-        return Subscription(f"s{number}", self.query(number))
+        self.queries.append(self.twin() if self.queries and self.chance(0.25) else self.query(number))
+        return Subscription(f"s{number}", self.queries[-1])
+
+    def twin(self) -> Query:
+        """An earlier query once more, or with another last operator, or without it."""
+        query = replace(self.random.choice(self.queries), publish=None)
+        earlier = query.operators[:-1]
+        if not earlier or self.chance(0.3):
+            return query
+        if self.chance(0.3):
+            return Query(query.blocks[:-1], earlier)
+        return replace(query, operators=(*earlier, self.varied(query).operators[-1]))
+
+    def registers_later(self) -> bool:
+        return self.chance(0.3)
 
     def query(self, number: int) -> Query:
         """A new family's first member, or a further member of a family."""

@@ -1,0 +1,169 @@
+"""WHERE, NEXT, absences and totals in a `Broker` against their definition, on random scenarios."""
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+
+import pytest
+
+from tests.property.profiles import SEED, rounds
+from tests.support.drivers import join_runs
+from tests.support.generators.join_text import to_text
+from tests.support.generators.joins import Action, Scenario
+from tests.support.generators.joins_over_time import among_released, scenario_over_time
+from tests.support.oracles.join_queries import Query
+from tests.support.oracles.joins import TooManyError
+
+QUICK = 160
+LEAST = 3
+HELD_BACK = [f"held back by {part}" for part in ("WHERE", "NEXT", "a partner", "HAVING")]
+END = Action("advance", time_us=10**16)
+
+
+@cache
+def _expected(seed: int) -> tuple[Scenario, join_runs.Outcome] | None:
+    made = scenario_over_time(seed)
+    try:
+        return made, join_runs.expected(made, most=600)
+    except TooManyError:
+        return None
+
+
+def _cases(count: int) -> Iterator[tuple[Scenario, join_runs.Outcome]]:
+    return filter(None, map(_expected, range(SEED, SEED + count)))
+
+
+@rounds(QUICK, 2_400)
+def test_agrees_with_definition(tmp_path: Path, count: int) -> None:
+    """Each call gives the same notifications, due times and dead letters, also with restarts and shuffled batches."""
+    plays = (
+        join_runs.played,
+        partial(join_runs.played, restart=tmp_path / "state", restarts=3),
+        partial(join_runs.played, shuffled=True),
+    )
+    for way, play in enumerate(plays):
+        cases = (case for case in _cases(count) if case[0].seed % len(plays) == way)
+        failures = [made for made, told in cases if join_runs.fault(made, told, play) is not None]
+        assert not failures, join_runs.smallest(failures, play)
+
+
+def _features(query: Query) -> set[str]:
+    found = {each.kind + " WHERE" * (each.where is not None) for each in query.operators}
+    found |= {f"{each.kind} in a chain" for each in query.operators if len(query.operators) > 1}
+    if query.group is not None:
+        found |= {query.group.aggregate, f"{len(query.group.keys)} keys"}
+    kind = "total" if query.group else "absence" if query.is_absence else "match"
+    return found | {f"{kind} with {name}" for name in ("select", "publish") if getattr(query, name) is not None}
+
+
+def _answers(made: Scenario, name: str, query: Query | None = None) -> set[tuple[object, ...]]:
+    """The documents of one subscription's notifications, if it had that query."""
+    actions = (
+        replace(action, subscription=replace(action.subscription, query=query))
+        if query is not None and action.subscription is not None and action.subscription.id == name
+        else action
+        for action in made.actions
+    )
+    told = join_runs.expected(replace(made, actions=tuple(actions))).told
+    return {documents for counter in told for subscription_id, documents, _ in counter if subscription_id == name}
+
+
+def _near_misses(made: Scenario, name: str, query: Query) -> set[str]:
+    """Which parts of a query that notifies have also kept it from notifying."""
+    if query.group is not None:
+        loosened = {"HAVING": replace(query, group=replace(query.group, window_us=0, comparison=">", threshold="0"))}
+    else:
+        *earlier, last = query.operators
+        changes = {"WHERE": replace(last, where=None)} if last.where and not query.is_absence else {}
+        if last.kind == "NEXT":
+            changes["NEXT"] = replace(last, kind="FOLLOWED BY")
+        elif query.is_absence:
+            changes["a partner"] = replace(last, where="false()")
+        loosened = {part: replace(query, operators=(*earlier, changed)) for part, changed in changes.items()}
+    alone = (each for each in made.actions if each.subscription is None or each.subscription.id == name)
+    made = replace(made, actions=tuple(alone))
+    return {
+        f"held back by {part}"
+        for part, looser in loosened.items()
+        if _answers(made, name, looser) - _answers(made, name)
+    }
+
+
+@pytest.mark.slow
+def test_material() -> None:
+    """Even the quick scenarios have every operator firing and not firing, and every cause of firing."""
+    found: Counter[str] = Counter()
+    for made, told in _cases(QUICK):
+        subscriptions = [action.subscription for action in made.actions if action.subscription is not None]
+        ids = Counter(each.id for each in subscriptions)
+        queries = {each.id: each.query for each in subscriptions if ids[each.id] == 1}
+        seen = {"late"} if any(told.late) else set()
+        seen |= {"repeated"} if any(told.repetitions) else set()
+        seen |= {"no number"} if told.unsummed else set()
+        seen |= {f"{kind} by {made.actions[number].kind}" for number, _, kind, _ in told.due}
+        notifying = set()
+        for action, counter in zip(made.actions, told.told, strict=True):
+            for name, documents, _ in counter:
+                if (query := queries.get(name)) is None:
+                    continue
+                notifying.add(name)
+                seen |= _features(query)
+                if any(not isinstance(each, str) for each in documents):
+                    seen.add("of derived documents")
+                if query.group is not None and len(documents) > 1:
+                    seen.add("total of simultaneous documents")
+                if action.kind == "advance" and query.operators and query.operators[-1].kind == "NEXT":
+                    seen.add("NEXT by advance")
+        for name in notifying if min(found[each] for each in HELD_BACK) < LEAST else ():
+            seen |= _near_misses(made, name, queries[name])
+        found.update(seen)
+    wanted = [
+        *(f"{kind}{how}" for kind in ("NEXT", "NOT FOLLOWED BY") for how in ("", " WHERE", " in a chain")),
+        *(f"{kind} with {clause}" for kind in ("match", "absence", "total") for clause in ("select", "publish")),
+        *(f"{kind} by {cause}" for kind in ("absence", "total") for cause in ("publish", "advance")),
+        *HELD_BACK,
+        *("JOIN WHERE", "FOLLOWED BY WHERE", "NEXT by advance", "count", "distinct", "sum", "2 keys", "no number"),
+        *("late", "repeated", "of derived documents", "total of simultaneous documents"),
+    ]
+    assert {name: found[name] for name in wanted if found[name] < LEAST} == {}, found
+
+
+@rounds(20, 300)
+def test_ids_survive_restarts_and_disorder(tmp_path: Path, count: int) -> None:
+    for made, _ in _cases(count):
+        again = join_runs.played(made, tmp_path / "state", shuffled=True, restarts=4)
+        assert sorted(again.ids) == sorted(join_runs.played(made).ids), made.seed
+
+
+@rounds(20, 300)
+def test_advances_lose_nothing(count: int) -> None:
+    """An advance may be too early, but all that the documents give without advances is reported, under the same id."""
+    for made, _ in _cases(count):
+        # What is published too early rightly changes the answers that depend on it.
+        lasting = {
+            each.subscription.id: replace(
+                each, text=to_text(query), subscription=replace(each.subscription, query=query)
+            )
+            for each in made.actions
+            if each.subscription is not None and (query := replace(each.subscription.query, publish=None))
+        }
+        rest = [each for each in made.actions if each.kind in ("publish", "advance")]
+        hurried = replace(made, actions=(*lasting.values(), *rest, END))
+        patient = replace(made, actions=(*lasting.values(), *(each for each in rest if each.messages), END))
+        assert set(join_runs.played(patient).ids) <= set(join_runs.played(hurried).ids), made.seed
+
+
+@rounds(30, 500)
+def test_other_joins_are_unaffected(count: int) -> None:
+    """JOIN and FOLLOWED BY give the same notifications at the same calls, whatever is registered and advances."""
+    compared = 0
+    for seed in range(SEED, SEED + count):
+        alone, mixed = (join_runs.played(each) for each in among_released(seed))
+        told = [Counter({one: n for one, n in each.items() if not one[0].startswith("new")}) for each in mixed.told]
+        assert list(filter(None, told)) == list(filter(None, alone.told)), seed
+        assert set(alone.ids) <= set(mixed.ids), seed
+        assert list(filter(None, mixed.late)) == list(filter(None, alone.late)), seed
+        compared += bool(alone.ids) and len(mixed.ids) > len(alone.ids)
+    assert compared > count // 5
