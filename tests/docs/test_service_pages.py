@@ -35,6 +35,7 @@ def test_the_settings_of_sources_can_be_read(repository: Path, tmp_path: Path) -
     [
         ("sources-feeds", ["news"]),
         ("sources-records", ["traffic"]),
+        ("sources-numbered", ["map", "papers"]),
         ("sources-folders", ["invoices", "papers"]),
         ("profiles-envelopes", ["invoices"]),
     ],

@@ -45,6 +45,6 @@ def advertised_feed(page: bytes) -> str | None:
     """
     for link in re.findall(rb"<link\b[^<>]*>", page[:_HEAD_BYTES], re.IGNORECASE):
         target = re.search(rb"""href\s*=\s*["']?([^"'\s>]+)""", link, re.IGNORECASE)
-        if target is not None and re.search(rb"application/(rss|atom)\+xml", link, re.IGNORECASE):
+        if target is not None and re.search(rb"application/((rss|atom)\+xml|feed\+json)", link, re.IGNORECASE):
             return target[1].decode("utf-8", "replace").replace("&amp;", "&")
     return None

@@ -7,9 +7,11 @@ from contextlib import suppress
 
 from sardonyx.errors import EncodingError, NotWellFormedError, UnreadEntityError
 from sardonyx.inputs.charsets import to_utf8
+from sardonyx.inputs.encoding import as_bytes
 from sardonyx.inputs.feeds.decoding import apply_header, decode_leniently
 from sardonyx.inputs.feeds.entries import Entry, ParsedFeed
 from sardonyx.inputs.feeds.formats import ENTRIES, format_of
+from sardonyx.inputs.feeds.json_feed import as_atom
 from sardonyx.inputs.feeds.links import with_base
 from sardonyx.inputs.feeds.repair import repair_markup
 from sardonyx.settings import Limits
@@ -44,8 +46,9 @@ def read_feed(
     repair: bool = True,
     limits: Limits | None = None,
 ) -> Feed | None:
-    """Read RSS 0.9 to 2.0, or Atom 0.3 or 1.0; None for other well-formed XML. Fetches nothing; thread-safe.
+    """Read RSS 0.9 to 2.0, Atom 0.3 or 1.0, or JSON Feed as Atom; None for other well-formed XML.
 
+    Fetches nothing; thread-safe.
     `url` is where the feed came from, after redirects: if entries have relative links, it becomes the root's
     `xml:base`. Of `content_type` only the charset counts. Raises `DocumentError`, for the first fault, if the payload
     is neither well-formed nor a feed that can be repaired.
@@ -54,6 +57,8 @@ def read_feed(
     >>> feed.repairs, next(feed.entries()).payload
     (('bare_ampersand',), b'<rss><channel><item>Q&amp;A</item></channel></rss>')
     """
+    if (atom := as_atom(as_bytes(payload))) is not None:
+        payload, content_type = atom, None
     decoded = apply_header(payload, content_type) if isinstance(payload, bytes) else to_utf8(payload)
     repairs: set[str] = set()
     try:

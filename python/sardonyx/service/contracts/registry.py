@@ -19,6 +19,7 @@ _SOURCES = {
     "feed": "sardonyx.service.connectors.feed.source:FeedSettings",
     "folder": "sardonyx.service.connectors.folder:FolderSettings",
     "kafka": "sardonyx.service.connectors.kafka.settings:TopicSettings",
+    "numbered": "sardonyx.service.connectors.feed.numbered:NumberedSettings",
 }
 
 _TRANSPORTS = {

@@ -65,7 +65,7 @@ class ContentsReader:
         try:
             contents = self._read(response, name, may_be_feed=True)
         except DocumentError as error:
-            if is_html(response.payload) and b"<?xml" not in response.payload[1:4096]:
+            if is_html(response.payload) and not _is_json(response) and b"<?xml" not in response.payload[1:4096]:
                 raise _web_page(response) from error
             raise
         if contents.is_document and _is_served_as_page(response):
@@ -74,7 +74,7 @@ class ContentsReader:
 
     def of_link(self, response: Response, name: str) -> list[Document]:
         """What an entry's link gave. Raises `FetchError`, `DocumentError`."""
-        is_json = response.payload[:256].lstrip().startswith((b"{", b"["))
+        is_json = _is_json(response)
         if is_json or _is_served_as_page(response):
             raise FetchError(
                 f"{name} is {'JSON' if is_json else 'HTML'}, and not a document of the format {self.linked_format}; "
@@ -146,6 +146,10 @@ class ContentsReader:
             contents.entries.setdefault(entry.fingerprint, (entry, profile))
         contents.repairs.update(feed.repairs)
         return True
+
+
+def _is_json(response: Response) -> bool:
+    return response.payload[:256].lstrip().startswith((b"{", b"["))
 
 
 def _is_served_as_page(response: Response) -> bool:

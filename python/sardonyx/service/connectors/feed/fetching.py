@@ -38,11 +38,11 @@ _ALL: Origin = ("", "", 0)
 
 
 class FetchError(Exception):
-    """Why a URL gave nothing usable, with the response's `Retry-After`."""
+    """Why a URL gave nothing usable, with the response's `Retry-After` and status."""
 
-    def __init__(self, message: str, retry_after: str | None = None) -> None:
+    def __init__(self, message: str, retry_after: str | None = None, status: int | None = None) -> None:
         super().__init__(message)
-        self.retry_after = retry_after
+        self.retry_after, self.status = retry_after, status
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,7 +183,7 @@ class Fetcher:
                 return None
             if response.status != 200:
                 reason = f"{url} returned {response.status} {response.reason or ''}".rstrip()
-                raise FetchError(reason, response.headers.get("Retry-After"))
+                raise FetchError(reason, response.headers.get("Retry-After"), response.status)
             payload, limit = bytearray(), self._pool.settings.broker.limits.document_bytes
             async for chunk in response.content.iter_chunked(65_536):
                 payload += chunk

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from datetime import datetime, timedelta
-from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 from pydantic import Field, model_validator
@@ -20,15 +18,15 @@ from sardonyx.inputs.feeds.links import first_link, public_url, split_credential
 from sardonyx.model import Document
 from sardonyx.profiles import Profile
 from sardonyx.service.connectors.feed.contents import Contents, ContentsReader
-from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, Fetcher, FetchError, Response
+from sardonyx.service.connectors.feed.fetching import REQUESTS_PER_HOST, FeedPool, FetchError, Response
 from sardonyx.service.connectors.feed.losses import Losses
+from sardonyx.service.connectors.feed.settings import PolledSettings
 from sardonyx.service.connectors.feed.upgrade import published_before, warn_of_old_prefixes
 from sardonyx.service.contracts.backoff import Backoff, retry_after
 from sardonyx.service.contracts.messages import ENTRIES, FILES, Message
-from sardonyx.service.contracts.sources import Batch, Source, SourceError, SourceSettings
+from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.publishing.identity import shortened
 from sardonyx.service.sources.context import Context
-from sardonyx.system.tls import ClientCertificate
 
 __all__ = ["FeedSettings", "FeedSource"]
 
@@ -49,53 +47,28 @@ _Target = list[Document] | str | Exception
 """An entry's inline documents, its link, or why it has neither."""
 
 
-class FeedSettings(SourceSettings, frozen=True):
+class FeedSettings(PolledSettings, frozen=True):
     """A URL that is polled."""
 
     equal_names = "numbered"
     is_decoded_by_connector = True
 
     feed: str = Field(repr=False, description="The URL of a feed, a document or an archive.")
-    every_seconds: float | None = Field(default=None, ge=1, description="The polling interval; by default 60 seconds.")
     repair: bool = Field(default=True, description="Whether a feed that is not well-formed is repaired.")
     ignore_counters: bool = Field(
         default=True, description="Whether an entry stays the same when only its views, ratings or comments change."
     )
-    headers: Mapping[str, str] = Field(
-        default_factory=dict, repr=False, description="Request headers, sent only to the origin of `feed`."
-    )
-    proxy: str | None = Field(
-        default=None, repr=False, description="The URL of an HTTP proxy for a feed and its links."
-    )
-    ca_file: Path | None = Field(default=None, description="PEM certificates to trust, besides those of the system.")
-    certificate_file: Path | None = Field(
-        default=None, description="A client certificate, as a PEM file. It is shown only to the origin of `feed`."
-    )
-    key_file: Path | None = Field(default=None, description="Its private key, unless `certificate_file` has it.")
-    key_password: str | None = Field(default=None, repr=False, description="For an encrypted key.")
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
-        if self.proxy is not None and not re.fullmatch(r"https?://[^/?#\s]+/?", self.proxy):
-            raise self._refusal("proxy must be like http://host:3128, a password percent-encoded")
-        if (self.key_file or self.key_password) and not self.certificate_file:
-            raise self._refusal("key_file and key_password need a certificate_file")
+    def _check_records(self) -> Self:
         if self.skip_repeated_records is False:
             raise self._refusal("skip_repeated_records must be true, because each poll brings the same records again")
-        for name, value in self.headers.items():
-            if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII) or not value.isprintable():
-                raise self._refusal(f"the header {name!r} has a character that HTTP forbids")
         return self
 
     @property
     def name(self) -> str:
         """The URL without credentials."""
         return public_url(self.feed)
-
-    @property
-    def poll_seconds(self) -> float:
-        """The polling interval."""
-        return self.every_seconds or 60.0
 
     def source(self, context: Any) -> Source:
         """The source that polls the URL."""
@@ -134,8 +107,7 @@ class FeedSource(Source):
         self._url = settings.feed
         self._has_checked_version = False
         self._every = timedelta(seconds=seconds)
-        certificate = ClientCertificate.of(settings.certificate_file, settings.key_file, settings.key_password)
-        self._fetcher = Fetcher(pool, settings.feed, settings.headers, settings.proxy, settings.ca_file, certificate)
+        self._fetcher = settings.fetcher(pool, settings.feed)
         decoder = self._intake.decoder(self._name, settings)
         self._contents = ContentsReader(
             context, decoder, repair=settings.repair, ignore_counters=settings.ignore_counters

@@ -1,0 +1,144 @@
+"""`NumberedSource`: fetches files whose URLs count up, such as OpenStreetMap's changes and PubMed's daily updates."""
+
+from __future__ import annotations
+
+import io
+import re
+from collections.abc import AsyncGenerator
+from datetime import datetime, timedelta
+from typing import Any, Self
+
+from pydantic import Field, model_validator
+
+from sardonyx.errors import DocumentError
+from sardonyx.inputs.containers import unpack
+from sardonyx.inputs.feeds.links import public_url
+from sardonyx.model import DeadLetter
+from sardonyx.service.connectors.feed.fetching import FeedPool, FetchError, origin
+from sardonyx.service.connectors.feed.settings import PolledSettings
+from sardonyx.service.contracts.backoff import retry_after
+from sardonyx.service.contracts.messages import FILES, Message
+from sardonyx.service.contracts.sources import Batch, Source, SourceError
+from sardonyx.service.sources.context import Context
+
+__all__ = ["NumberedSettings", "NumberedSource"]
+
+_PLACEHOLDER = re.compile(r"\{(?:n(?::0([1-9]))?|(path))\}")
+_NEWEST = re.compile(rb"^\s*(?:sequence(?:Number)?\s*[=:]\s*)?(\d{1,18})\s*$", re.MULTILINE)
+_PATIENCE = timedelta(minutes=10)
+"""So long a file may be missing or broken although a later one exists; then it becomes a dead letter."""
+_NEXT = "next"
+
+
+class NumberedSettings(PolledSettings, frozen=True):
+    """Files whose URLs count up."""
+
+    numbered: str = Field(
+        repr=False,
+        description="The URL of the files. `{n}` is the number, `{n:04}` has four digits, and `{path}` is like "
+        "`006/123/456`.",
+    )
+    state: str | None = Field(
+        default=None, repr=False, description="The URL of a text that has the newest number, such as `state.txt`."
+    )
+    first: int | None = Field(
+        default=None, ge=0, description="The number to begin with at the first start. By default the newest in `state`."
+    )
+
+    @model_validator(mode="after")
+    def _check_numbers(self) -> Self:
+        if not _PLACEHOLDER.search(self.numbered) or origin(self.url_of(0)) is None:
+            raise self._refusal("it must be an http or https URL with {n}, {n:04} or {path}")
+        if self.state is None and self.first is None:
+            raise self._refusal("it needs first, or state, to know where to begin")
+        return self
+
+    @property
+    def name(self) -> str:
+        """The URL without credentials."""
+        return public_url(self.numbered)
+
+    def url_of(self, number: int) -> str:
+        """The URL of a file.
+
+        >>> NumberedSettings(numbered="https://example.org/{path}/{n}/{n:04}", first=1).url_of(61)
+        'https://example.org/000/000/061/61/0061'
+        """
+        path = f"{number // 10**6:03}/{number // 1000 % 1000:03}/{number % 1000:03}"
+        return _PLACEHOLDER.sub(
+            lambda found: path if found[2] else str(number).zfill(int(found[1] or 1)), self.numbered
+        )
+
+    def source(self, context: Any) -> Source:
+        """The source that fetches the files."""
+        return NumberedSource(self, context)
+
+
+class NumberedSource(Source):
+    """Publishes the files in their order. Its mark is the number of the next file."""
+
+    duplicates_advice = None
+    timeout_seconds = None  # each request has a timeout
+
+    def __init__(self, settings: NumberedSettings, context: Context) -> None:
+        self._settings, self._context, self._clock = settings, context, context.shared.clock
+        self._fetcher = settings.fetcher(context.shared.pool(FeedPool), settings.url_of(0))
+        self._failing_since: datetime | None = None
+
+    async def batches(self) -> AsyncGenerator[Batch, None]:
+        """One batch for each file that is new."""
+        try:
+            newest, first = await self._newest(), self._settings.first
+            number = int(self._context.marks.get(_NEXT) or (newest if first is None else first) or 0)
+            if newest is not None and newest < number - 1 and _NEXT in self._context.marks:
+                raise SourceError(f"the state has the number {newest}, but the file {number - 1} is already published")
+            yield Batch(marks={_NEXT: str(number)})
+            while (newest is None or number <= newest) and (message := await self._message(number, newest)):
+                number += 1
+                yield Batch([message], marks={_NEXT: str(number)}, policy=FILES)
+        except FetchError as error:
+            raise SourceError(str(error), retry_after(error.retry_after, self._clock.now())) from None
+
+    async def _newest(self) -> int | None:
+        if (url := self._settings.state) is None:
+            return None
+        response = await self._fetcher.get(url, {})
+        if response is None or (found := _NEWEST.search(response.payload)) is None:
+            raise SourceError(f"{public_url(url)} has neither a line with a number alone, nor sequenceNumber=NUMBER")
+        return int(found[1])
+
+    async def _message(self, number: int, newest: int | None) -> Message | None:
+        """The file, or its dead letter; None if it is not there yet. Raises while it is worth waiting for."""
+        name, payload = public_url(self._settings.url_of(number)), await self._file(number)
+        fault = "the server does not have it" if payload is None else await self._context.work(self._damage, payload)
+        if fault is None:
+            self._failing_since = None
+            return Message(payload, name)
+        if not (number < newest if newest is not None else await self._file(number + 1) is not None):
+            if payload is None:
+                return None
+            raise SourceError(f"{name} is fetched again: {fault}")  # it may still be uploaded
+        self._failing_since = self._failing_since or self._clock.now()
+        if self._clock.now() < self._failing_since + _PATIENCE:
+            raise SourceError(f"{name} is fetched again for ten minutes, although a later file exists: {fault}")
+        # Of a broken file, the records before the damage are published.
+        return Message(payload, name, fault=DeadLetter("source", fault) if payload is None else None)
+
+    async def _file(self, number: int) -> bytes | None:
+        try:
+            response = await self._fetcher.get(self._settings.url_of(number), {})
+        except FetchError as error:
+            if error.status in (404, 410):
+                return None
+            raise
+        return None if response is None else response.payload
+
+    def _damage(self, payload: bytes) -> str | None:
+        """Why a file cannot be unpacked, as when it is only partly uploaded."""
+        try:
+            for member in unpack(io.BytesIO(payload), self._context.shared.settings.broker.limits, lambda *_: None):
+                while member.content.read():
+                    pass
+        except DocumentError as error:
+            return error.message
+        return None if payload else "it is empty"

@@ -1,0 +1,105 @@
+"""Files whose URLs count up, and JSON Feed."""
+
+import asyncio
+import gzip
+import json
+from contextlib import aclosing, asynccontextmanager
+from datetime import timedelta
+
+import pytest
+
+from sardonyx import Subscription
+from sardonyx.errors import SettingsError
+from sardonyx.service import ServiceSettings
+from sardonyx.service.connectors.feed.numbered import NumberedSettings
+from tests.service.clock import SimulatedClock
+from tests.service.conftest import make
+from tests.support.feeds import Poller, run, serving, stored
+
+
+def file(number):
+    return gzip.compress(b"<change><node n='%d'/></change>" % number)
+
+
+@asynccontextmanager
+async def following(folder, url, clock=None, **options):
+    """A function that polls, and gives the numbers that are published, and the source's error."""
+    service = make(folder, clock)
+    poller = Poller(service, "s", NumberedSettings(numbered=url, record="node", **options))
+
+    async def poll():
+        await poller.look()
+        numbers = [int(service.document(each.number).payload.split(b"'")[1]) for each in stored(service)]
+        return numbers, service.sources()[0].error
+
+    async with aclosing(service.stages.supervisor.shared):
+        yield poll, service
+    await service.close()
+
+
+def test_it_begins_with_the_newest_and_catches_up_after_a_restart(tmp_path):
+    async def test():
+        async with serving() as site:
+            for number in range(6_000_998, 6_001_003):
+                site.put(f"/006/{number // 1000 % 1000:03}/{number % 1000:03}.gz", file(number))
+            for newest, published in ((6_000_999, [6_000_999]), (6_001_001, [6_000_999, 6_001_000, 6_001_001])):
+                site.put("/state.txt", f"#Mon May 04 10:00:02 UTC 2026\nsequenceNumber={newest}\r\ntimestamp=2026\n")
+                async with following(tmp_path, site.url + "/{path}.gz", state=f"{site.url}/state.txt") as (poll, _):
+                    assert await poll() == await poll() == (published, None)
+            assert len([path for path, _ in site.asked if path != "/state.txt"]) == 3
+
+    asyncio.run(test())
+
+
+def test_a_file_that_is_partly_uploaded_is_waited_for_and_a_gap_is_reported(tmp_path):
+    async def test():
+        clock = SimulatedClock()
+        async with serving() as site, following(tmp_path, site.url + "/{n:02}", clock, first=7) as (poll, service):
+            assert await poll() == ([], None)
+            site.put("/07", file(7)[:-5])
+            assert await poll() == ([], f"{site.url}/07 is fetched again: the gzip data is truncated")
+            site.put("/07", file(7))
+            site.put("/09", file(9))
+            numbers, error = await poll()
+            assert numbers == [7]
+            assert "/08 is fetched again for ten minutes" in error
+            clock.move(timedelta(seconds=601))
+            assert await poll() == ([7, 9], None)
+            assert [each.document_id for each in service.dead_letters()] == [f"{site.url}/08"]
+
+    asyncio.run(test())
+
+
+@pytest.mark.parametrize(
+    ("source", "said"),
+    [({"numbered": "https://example.org/1", "first": 1}, "with {n}"), ({"numbered": "https://b/{n}"}, "needs first")],
+)
+def test_wrong_settings_are_refused(source, said):
+    with pytest.raises(SettingsError, match=said):
+        ServiceSettings(streams={"s": {"sources": [source]}})
+
+
+def test_the_items_of_a_json_feed_are_atom_entries(tmp_path):
+    def feed(*items):
+        return json.dumps({"title": "News", "items": items, "version": "https://jsonfeed.org/version/1.1"})
+
+    first = {"id": 1, "url": "/1", "content_html": "<p>Q&amp;A \0", "date_published": "2026-05-04T10:00:00Z"}
+    second = {"id": "b", "title": "Python", "author": {"name": "Ana"}, "tags": ["code", 5, None], "summary": None}
+
+    async def test(service, reader, site):
+        query = (
+            "/atom:feed[atom:title = 'News']/atom:entry[atom:author/atom:name = 'Ana'][atom:category/@term = 'code']"
+        )
+        service.register(Subscription("ana", query, stream="s"))
+        for items in ([first], [second, first, "junk"]):
+            site.put("/feed", feed(*items))
+            await reader.look()
+        await service.write_batches()
+        assert [each.document_id.partition("#")[0] for each in stored(service)] == ["1", "b"]
+        assert "&lt;p&gt;Q&amp;amp;A \ufffd" in service.document(stored(service)[0].number).payload.decode()
+        assert [each.document_id[0] for _, each in service.store.notifications(limit=9)] == ["b"]
+        site.put("/feed", feed(first)[:-1])
+        await reader.look()
+        assert "the JSON Feed is not valid JSON" in service.sources()[0].error
+
+    run(tmp_path, test, "atom")
