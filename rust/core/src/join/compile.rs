@@ -23,7 +23,6 @@ pub(super) struct Compiled {
     pub(super) key: QueryKey,
     pub(super) left: Side,
     pub(super) right: Side,
-    pub(super) compared: Box<[Output]>,
     pub(super) repeats: bool,
     pub(super) held: Held,
     /// Definitions that documents have to be searched for.
@@ -200,7 +199,7 @@ fn outputs(query: &JoinQuery) -> Vec<NodeAt> {
     match query.operators.last() {
         // Each choice of the compared nodes is absent by itself.
         Some(last) if query.is_absence() => {
-            distinct(selected.into_iter().chain(last.nodes().filter(|at| at.block < present)))
+            distinct(selected.into_iter().chain(last.variables().filter(|at| at.block < present)))
         }
         _ => selected,
     }
@@ -312,9 +311,7 @@ pub(super) fn pair(
         condition,
         total: None,
     };
-    let compared = operator.equalities.iter().filter(|_| key.needs_time()).map(|equality| equality.left.at);
-    let compared = distinct(compared).iter().map(output).collect();
-    Compiled { key, left: left_side, right: right_side, compared, repeats, held, wanted }
+    Compiled { key, left: left_side, right: right_side, repeats, held, wanted }
 }
 
 /// A total, which reads its block as [`total_readings`] says and gives these nodes out.
@@ -364,7 +361,7 @@ pub(super) fn single(tuple: &Tuple, given: &[NodeAt], parts: &Parts, held: Held)
         condition: None,
         total: None,
     };
-    Compiled { key, left: Side::default(), right, compared: [].into(), repeats, held, wanted }
+    Compiled { key, left: Side::default(), right, repeats, held, wanted }
 }
 
 /// The nodes that a query needs of a source.

@@ -1,9 +1,10 @@
 //! Joins that cost a document one search each, or a pair one evaluation each, although they differ only in constants.
 
+use super::conditions::Form;
 use super::parts::{Definition, DefinitionId, Reading, SourceKind};
 use super::paths::CompiledPath;
 use super::population::Population;
-use super::query::Subscription;
+use super::query::{QueryKey, Subscription};
 use crate::xpath::ast::{CompareOp, Constant, ConstantRef, Expr, Function, Query};
 use crate::xpath::display::query_text;
 use foldhash::fast::FixedState;
@@ -35,20 +36,37 @@ impl Population {
             stream.hash(&mut crowd);
             id.hash(&mut variant);
         }
-        for query in subscription.steps.iter().map(|step| &self.queries()[*step]) {
-            let Some(form) = query.key.condition.as_ref().map(|condition| &condition.form) else { continue };
-            let read = form.inputs.iter().filter_map(|input| match self.parts().operands[input.operand].reading {
-                Reading::Whole(expression) => Some(self.paths().get(expression)),
-                _ => None,
-            });
-            if form.has_own_constants() || read.clone().any(CompiledPath::has_own_constants) {
-                is_linear = true;
-                (&query.key.edges, form.signature()).hash(&mut crowd);
-                read.for_each(|expression| expression.parts().0.hash(&mut crowd));
-                query.form.hash(&mut variant);
-            }
+        for (query, form) in self.linear_conditions(subscription) {
+            is_linear = true;
+            (&query.edges, form.signature()).hash(&mut crowd);
+            self.expressions(form).for_each(|expression| expression.parts().0.hash(&mut crowd));
+            form.hash(&mut variant);
         }
         is_linear.then(|| (crowd.finish(), variant.finish()))
+    }
+
+    /// Whether a `WHERE` of a join has constants that are not searched.
+    pub fn has_linear_condition(&self, subscription: &Subscription) -> bool {
+        self.linear_conditions(subscription).next().is_some()
+    }
+
+    /// The steps of a join whose conditions have constants that are not searched.
+    fn linear_conditions<'p>(
+        &'p self,
+        subscription: &'p Subscription,
+    ) -> impl Iterator<Item = (&'p QueryKey, &'p Form)> {
+        let keys = subscription.steps.iter().map(|step| &self.queries()[*step].key);
+        let forms = keys.filter_map(|key| Some((key, &*key.condition.as_ref()?.form)));
+        forms
+            .filter(|(_, form)| form.has_own_constants() || self.expressions(form).any(CompiledPath::has_own_constants))
+    }
+
+    /// What a condition evaluates at the nodes of its variables.
+    fn expressions<'p>(&'p self, form: &'p Form) -> impl Iterator<Item = &'p CompiledPath> {
+        form.inputs.iter().filter_map(|input| match self.parts().operands[input.operand].reading {
+            Reading::Whole(expression) => Some(self.paths().get(expression)),
+            _ => None,
+        })
     }
 
     /// The paths of a definition and of those that it hangs from.

@@ -27,12 +27,8 @@ const CHOICE: u64 = 10;
 pub enum Checks {
     /// The thresholds of the blocks, the equalities and the condition.
     All,
-    /// The thresholds of the blocks and the equalities.
-    Blocks,
     /// The equalities.
     Equalities,
-    /// The thresholds of the left side; the right tuple is not looked at.
-    Left,
 }
 
 /// Which choices of a query's nodes are asked for.
@@ -217,7 +213,7 @@ impl<'u> NodeChoice<'u> {
             outputs.entry((output.is_left, output.definition)).or_insert(at);
         }
         let sides: [(bool, &Side); 2] = [(true, &query.left), (false, &query.right)];
-        for (is_left, side) in sides.into_iter().filter(|(is_left, _)| *is_left || checks != Checks::Left) {
+        for (is_left, side) in sides {
             for definition in side.nodes.iter().skip(1) {
                 let parent = parts.definitions[*definition].key.parent;
                 let parent = parent.and_then(|parent| numbers.get(&(is_left, parent)).copied());
@@ -239,7 +235,7 @@ impl<'u> NodeChoice<'u> {
                 });
             }
         }
-        for bound in query.key.bounds.iter().filter(|_| checks != Checks::Equalities) {
+        for bound in query.key.bounds.iter().filter(|_| checks == Checks::All) {
             let (is_left, operand) = (bound.dimension.is_left, bound.dimension.operand);
             // The bounds of roots have been checked when the query was found.
             let Some(at) = numbers.get(&(is_left, parts.operands[operand].definition)) else { continue };
@@ -258,7 +254,7 @@ impl<'u> NodeChoice<'u> {
             let column = self.column(input.is_left, variable, input.operand)?;
             self.inputs.push((variable, column));
         }
-        for edge in query.key.edges.iter().filter(|_| checks != Checks::Left) {
+        for edge in &query.key.edges {
             let edge = &parts.edges[*edge];
             let place =
                 |is_left: bool, operand: u32| numbers.get(&(is_left, parts.operands[operand].definition)).copied();

@@ -634,7 +634,6 @@ impl Population {
             key: key.clone(),
             left: step.left,
             right: step.right,
-            compared: step.compared,
             form,
             repeats: step.repeats,
             gives_roots: key

@@ -103,9 +103,6 @@ pub struct Query {
     pub left: Side,
     /// What it needs right of it.
     pub right: Side,
-    /// Of `NEXT` and `NOT FOLLOWED BY`, the left nodes that the equalities compare: each choice of them has its own
-    /// partners.
-    pub compared: Box<[Output]>,
     /// The form of its condition.
     pub form: Option<FormId>,
     /// Whether several pairs of tuples may give the same nodes out.

@@ -5,7 +5,7 @@
 //! that it hangs from; a node between is a part of its child's path.
 
 use super::paths::join;
-use crate::xscl::ast::Block;
+use crate::xscl::ast::{Block, Reference};
 
 /// A block with the nodes that matter.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub fn reduce(block: &Block, used: &[bool]) -> Reduced {
         if live[node] {
             live[parent] = true;
             branches[parent] += 1;
-        } else {
+        } else if !paths[node].starts_with(Reference::HOLDER) {
             let condition = std::mem::take(&mut paths[node]);
             // Conditions that were written first stay first.
             let place = block.nodes[parent].path.len();

@@ -315,7 +315,6 @@ impl Decisions {
             decided.is_plain &=
                 !needs_nodes && query.gives_roots && !query.repeats && query.found.is_none() && !publishes();
             match query.key.kind {
-                OperatorKind::Next | OperatorKind::Absence => decided.is_plain = false,
                 kind if query.key.condition.is_some() => {
                     decided.is_plain = false;
                     conditioned[usize::from(kind == OperatorKind::Join)].push((candidate, id));
@@ -325,8 +324,9 @@ impl Decisions {
                     let entry = (candidate, query.key.window, query.key.bounds.iter().copied());
                     bounded[usize::from(kind == OperatorKind::Join)].push(entry);
                 }
-                OperatorKind::FollowedBy => decided.followed.push(candidate),
                 OperatorKind::Join => decided.joined.push(candidate),
+                // The trie has no query that waits for time to pass.
+                _ => decided.followed.push(candidate),
             }
         }
         let order = |candidate: &PossibleQuery| (std::cmp::Reverse(candidate.window), candidate.query);

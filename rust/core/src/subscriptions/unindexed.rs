@@ -56,11 +56,22 @@ impl Census<'_> {
 
     /// Reports the subscription at a place if the crowd with these variants, which may repeat, is large.
     fn count(&mut self, place: usize, form: u64, variants: impl Iterator<Item = u64>) {
+        self.count_with(place, form, variants, |count| warning(count, form));
+    }
+
+    /// The same with a warning that is made of the size of the crowd.
+    fn count_with(
+        &mut self,
+        place: usize,
+        form: u64,
+        variants: impl Iterator<Item = u64>,
+        warning: impl FnOnce(&str) -> String,
+    ) {
         let mut different = Hashes::default();
         let count = variants.filter(|variant| different.insert(*variant)).take(self.max_counted + 1).count();
         if count >= MANY {
             let count = if count > self.max_counted { format!("more than {}", count - 1) } else { count.to_string() };
-            self.found.insert(form, Unindexed { place, form, warning: warning(&count, form) });
+            self.found.insert(form, Unindexed { place, form, warning: warning(&count) });
         }
     }
 }
@@ -74,6 +85,14 @@ fn warning(count: &str, form: u64) -> String {
         "{count} queries {cause}: they are tried one by one on every document that satisfies their other conditions. \
          Add an indexed condition in which they differ, such as =, contains() or sx:contains-words() \
          (docs/reference/xpath.md)"
+    )
+}
+
+fn warning_of_conditions(count: &str) -> String {
+    format!(
+        "{count} queries have this form, and differ in constants of WHERE that cannot be searched: they are tried one by \
+         one on every pair of documents with equal keys. Give each comparison one constant on a side of its own, as in \
+         s - p > 5 or q = 'x', and join the comparisons by `and` (docs/internals/joins.md)"
     )
 }
 
@@ -227,7 +246,10 @@ impl View {
             let (Some(crowd), Some(join)) = (self.joins.crowd_of(id), self.joins.find(id)) else { continue };
             let form = form_of_text(&join.query);
             if !census.is_reported(form) && census.is_new(crowd) {
-                census.count(place, form, self.joins.variants(crowd, census.prefix));
+                let is_of_conditions = self.joins.has_linear_condition(join);
+                let warning =
+                    |count: &str| if is_of_conditions { warning_of_conditions(count) } else { warning(count, form) };
+                census.count_with(place, form, self.joins.variants(crowd, census.prefix), warning);
             }
         }
     }

@@ -69,7 +69,7 @@ pub struct PatternNode {
     /// (`.//author`, `./name`, `./@id`). It holds the conditions that bind nothing, and, only in steps where a
     /// positional predicate makes the order of conditions matter, those that bind, without their variables.
     pub path: Box<str>,
-    /// Its variable; None for a node that other pattern nodes hang from, or one made of a path in an equality.
+    /// Its variable; None for a node that other pattern nodes hang from, or one made of a path in an operator.
     pub variable: Option<Box<str>>,
 }
 
@@ -87,10 +87,22 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// The nodes that its equalities compare, then those that its condition reads, in the order of the text.
+    /// The pattern nodes whose values it reads.
     pub fn nodes(&self) -> impl Iterator<Item = NodeAt> {
-        let compared = self.equalities.iter().flat_map(|equality| [equality.left.at, equality.right.at]);
-        compared.chain(self.condition.iter().flat_map(|condition| &condition.references).map(|reference| reference.at))
+        self.compared().chain(self.references().map(|reference| reference.at))
+    }
+
+    /// The nodes that its equalities compare, then the variables of its condition, in the order of the text.
+    pub fn variables(&self) -> impl Iterator<Item = NodeAt> {
+        self.compared().chain(self.references().map(|reference| reference.variable))
+    }
+
+    fn compared(&self) -> impl Iterator<Item = NodeAt> {
+        self.equalities.iter().flat_map(|equality| [equality.left.at, equality.right.at])
+    }
+
+    fn references(&self) -> impl Iterator<Item = &Reference> {
+        self.condition.iter().flat_map(|condition| &condition.references)
     }
 }
 
@@ -109,6 +121,9 @@ pub struct Condition {
 #[derive(Debug)]
 pub struct Reference {
     /// The variable's node.
+    pub variable: NodeAt,
+    /// The pattern node at which it is evaluated: that of a variable alone, or else its *holder*. A holder hangs from
+    /// the variable and selects the same node, so that a costly path is charged to those queries alone that have it.
     pub at: NodeAt,
     /// XPath 1.0 text of the nodes that are meant, relative to that node.
     pub path: Box<str>,
@@ -122,9 +137,12 @@ impl Reference {
     /// What stands for the variable in [`Reference::path`].
     pub const VARIABLE: &str = "self::node()";
 
+    /// How the path of a holder begins. The path of its reference follows, which is never evaluated there.
+    pub const HOLDER: &str = "self::node()[true() or ";
+
     /// Whether it is a variable alone, and so exactly one node.
     pub fn is_variable(&self) -> bool {
-        &*self.path == Reference::VARIABLE
+        self.at == self.variable
     }
 }
 

@@ -61,9 +61,15 @@ impl<'t> Parser<'t> {
     }
 
     /// Finds the nodes of a condition's variables; `last` is the block right of its operator.
-    pub(super) fn resolve_condition(&self, condition: OpenCondition<'t>, last: usize) -> Outcome<Condition> {
+    pub(super) fn resolve_condition(&mut self, condition: OpenCondition<'t>, last: usize) -> Outcome<Condition> {
         let references = condition.references.into_iter().map(|OpenReference { variable, path, text, offset }| {
-            Ok(Reference { at: self.variable_up_to(variable, last, offset)?, path: path.into(), text: text.into() })
+            let variable = self.variable_up_to(variable, last, offset)?;
+            let mut at = variable;
+            if path != Reference::VARIABLE {
+                at.node =
+                    self.add_node(at.block, Some(at.node), format!("{}{path}]", Reference::HOLDER), None, offset)?;
+            }
+            Ok(Reference { variable, at, path: path.into(), text: text.into() })
         });
         Ok(Condition {
             text: condition.text.into(),

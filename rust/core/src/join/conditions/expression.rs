@@ -16,12 +16,13 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 /// What a condition needs of a node: the value of an XPath expression there.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Debug)]
 pub(in crate::join) struct Need {
     pub(in crate::join) at: NodeAt,
     pub(in crate::join) path: String,
     /// How the condition's text calls it.
     pub(in crate::join) text: String,
+    pub(in crate::join) is_number: bool,
 }
 
 /// A slot of the constants that takes the value of an input.
@@ -101,14 +102,11 @@ impl Expression {
         Some((slot, &self.constants[slot as usize]))
     }
 
-    /// Takes a literal out, and leaves a blank of its type.
+    /// Takes a literal out, and leaves the name of its type, which differs from every literal in [`Self::text`].
     pub(super) fn take_literal(&mut self, slot: u32) -> Constant {
         let literal = &mut self.constants[slot as usize];
-        let blank = match literal {
-            Constant::Number(_) => Constant::Number(0.0),
-            Constant::String(_) => Constant::String("".into()),
-        };
-        std::mem::replace(literal, blank)
+        let name = if matches!(literal, Constant::Number(_)) { "\0number" } else { "\0string" };
+        std::mem::replace(literal, Constant::String(name.into()))
     }
 
     /// The operands of its outermost `and`, left to right.
@@ -237,13 +235,13 @@ impl<'l> Lowering<'l> {
             Some(function) => format!("{}({argument})", function.name()),
             None => argument.to_owned(),
         };
-        let need = Need { at: reference.at, path: called(&reference.path), text: called(&reference.text) };
+        let is_number = matches!(function, Some(Function::Count | Function::Sum));
+        let need = Need { at: reference.at, path: called(&reference.path), text: called(&reference.text), is_number };
         let input = *self.inputs.entry((need.at, need.path.clone())).or_insert_with(|| {
             self.needs.push(need);
             self.needs.len() - 1
         });
         let slot = self.builder.constants.len() as u32;
-        let is_number = matches!(function, Some(Function::Count | Function::Sum));
         (if is_number { self.builder.number(0.0) } else { self.builder.string("") }, Filled { slot, input })
     }
 

@@ -39,7 +39,7 @@ pub struct Input {
 /// A condition without its searched constants.
 #[derive(Debug)]
 pub struct Form {
-    /// The canonical text, in which the searched constants are blank. Saved states name conditions by it.
+    /// The canonical text, without the searched constants. Saved states name conditions by it.
     pub(super) text: Box<str>,
     pub(super) inputs: Box<[Input]>,
     expression: Expression,
