@@ -338,6 +338,8 @@ class Index:
     ) -> dict[str, Any]:
         """Why documents do or do not satisfy a join: payload, stream, id and timestamp (microseconds) for each block.
 
+        An absent block needs none; `NEXT`, absences and totals take further documents.
+
         Keys: `query` (str), `joined` (bool; None without documents), `lines` (list of dicts with `text`, `held`,
         `depth`, `reason`).
         """

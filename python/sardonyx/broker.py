@@ -61,6 +61,8 @@ __all__ = ["Broker", "Routes", "check", "load_index", "open_broker"]
 _PUBLISH_DOCUMENTS = 1024
 """How many documents are published at a time; enough to keep all threads at work, little to hold."""
 _NO_MATCH = PublishReport((), (), 1)
+_SHOWN_DEADLINES = 10
+"""How many open deadlines an explanation lists."""
 
 
 def _processors() -> int:
@@ -703,13 +705,20 @@ class Broker(OldBroker):
 
     @compat.keywords(subscription_id="subscription")
     def explain(
-        self, subscription: Subscription | str, document: Document | bytes | str, *others: Document | bytes | str
+        self,
+        subscription: Subscription | str,
+        document: Document | bytes | str | None = None,
+        *others: Document | bytes | str,
     ) -> Explanation:
         """Explain why a document does or does not satisfy a subscription; `print` the result.
 
         `subscription` is an id, or a `Subscription` that need not be registered. A join needs one document for each
-        block, in their order; a document without a timestamp counts as one second after the one before. Raises
-        `UnknownSubscriptionError`, `DocumentError`, and for a draft `SubscriptionError`.
+        block, in their order; a document without a timestamp counts as one second after the one before. The
+        block right of `NOT FOLLOWED BY` needs none. Further documents are possible partners of `NEXT` and `NOT FOLLOWED
+        BY`, or members of a total. Only the given documents are judged, but the result also lists the deadlines that
+        are open in this broker; for those alone, give a join no document.
+
+        Raises `UnknownSubscriptionError`, `DocumentError`, and for a draft `SubscriptionError`.
 
         >>> broker = Broker()
         >>> broker.register("big", "/order[@total > 100]")
@@ -725,15 +734,16 @@ class Broker(OldBroker):
         known = self[subscription]
         unindexed = tuple(reason for *_, reason in self._index.unindexed(pa.array([subscription])))
         if known.language == "xscl":
-            joined = self._index.explain_join(subscription, dated([document, *others]))
-            hints = unreadable.hints(self._index, subscription, [document, *others])
-            explanation = Explanation.of_join(known, joined, hints + unindexed)
+            given = [] if document is None else [document, *others]
+            joined = self._index.explain_join(subscription, dated(given))
+            hints = unreadable.hints(self._index, subscription, given)
+            pending = self._session.state.pending(self._index, subscription, _SHOWN_DEADLINES)
+            explanation = Explanation.of_join(known, joined, hints + unindexed)._with_pending(*pending)
             del joined["serial"], joined["serial_in_tables"]
             return explanation._with({**joined, "state": self._session.state.stats()})
-        if others:
-            raise TypeError(
-                f"subscription {subscription!r} is not a join, so it needs one document, not {len(others) + 1}"
-            )
+        if others or document is None:
+            count = len(others) + (document is not None)
+            raise TypeError(f"subscription {subscription!r} is not a join, so it needs one document, not {count}")
         payload, stream, name, arrival = payloads.single(document)
         with payloads.named(name):
             if known.language == "xquery":

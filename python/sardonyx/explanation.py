@@ -4,24 +4,27 @@ from __future__ import annotations
 
 import io
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from sardonyx import compat
 from sardonyx.compat.members import OldExplanation
 from sardonyx.compat.names import old_names
-from sardonyx.model import MatchedNode, Subscription
+from sardonyx.model import MatchedNode, Subscription, from_microseconds, to_microseconds
 from sardonyx.subscriptions.typography import explain_miss
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
     from rich.text import Text
 
-__all__ = ["Explanation", "Part", "printable"]
+__all__ = ["Deadline", "Explanation", "Part", "printable"]
 
 _SHOWN_CHARACTERS = 2000
 _PLAIN_WIDTH = 1000
 """Characters of a line of plain text; a tree is cut there."""
+_LAST_US = to_microseconds(datetime.max.replace(tzinfo=UTC))
+"""A window may end after the last moment that Python has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,16 @@ class Part:
     """The first few nodes that a clause selected."""
     shared_with: int = 0
     """How many other plans use the same operator."""
+
+
+@dataclass(frozen=True, slots=True)
+class Deadline:
+    """Something that a subscription waits for: an absence, a pair of `NEXT`, or a timestamp of a total."""
+
+    documents: tuple[str, ...]
+    """The ids of the documents that wait."""
+    due: datetime
+    """It is decided once time is past this."""
 
 
 @compat.adapter("explanations:init", "subscription_id query matched stream_matched candidate access clauses")
@@ -67,6 +80,10 @@ class Explanation(OldExplanation):
     """Values that it cannot read, look-alike characters that may be why it misses, and whether it is slow."""
     serial: str | None = None
     """Where and why Spark runs this join in one task; `None` if it is spread over the executors."""
+    pending: int = 0
+    """How many deadlines the subscription has open in the broker. They come from documents that were published."""
+    deadlines: tuple[Deadline, ...] = ()
+    """The earliest of them."""
 
     @classmethod
     def of_filter(
@@ -135,13 +152,20 @@ class Explanation(OldExplanation):
         """The explanation of a join from what the core says; `hints` come first."""
         parts = tuple(Part(**line) for line in said["lines"])
         query, joined = said["query"], bool(said["joined"])
-        hints += () if joined else explain_miss(query, subscription.language)
+        hints += () if joined or said["joined"] is None else explain_miss(query, subscription.language)
         serial = None
         if said.get("serial"):
             serial = f"one task in {'tables and ' if said['serial_in_tables'] else ''}streams, because {said['serial']}"
         return cls(
             subscription.subscription_id, subscription.language, query, joined, parts, hints=hints, serial=serial
         )
+
+    def _with_pending(self, count: int, earliest: Iterable[tuple[Iterable[str], int]]) -> Explanation:
+        """The same with what `JoinState.pending` says."""
+        deadlines = tuple(
+            Deadline(tuple(documents), from_microseconds(min(due_us, _LAST_US))) for documents, due_us in earliest
+        )
+        return replace(self, pending=count, deadlines=deadlines)
 
     def __rich__(self) -> RenderableType:
         """Verdict, the query with its parts as a tree, how the index finds it, and the result."""
@@ -151,6 +175,8 @@ class Explanation(OldExplanation):
 
         if self.error is not None:
             verdict = Text("fails", "bold red")
+        elif self.language == "xscl" and all(part.held is None for part in self.parts):
+            verdict = Text("no documents given", "dim")
         else:
             verdict = Text("matches", "bold green") if self.matched else Text("does not match", "bold red")
         lines: list[RenderableType] = [
@@ -158,6 +184,10 @@ class Explanation(OldExplanation):
             _tree(self.query, self.parts),
         ]
         lines += [Text.assemble(("hint ", "dim"), (printable(hint), "yellow")) for hint in self.hints]
+        if self.pending:
+            lines.append(Text.assemble(("pending ", "dim"), f"{self.pending:,} in the broker; the earliest:"))
+            for deadline in self.deadlines:
+                lines.append(Text(f"  {deadline.due.isoformat()}  {printable(' + '.join(deadline.documents))}"))
         if self.serial is not None:
             lines.append(Text.assemble(("on Spark ", "dim"), self.serial))
         if self.language != "xscl":

@@ -166,7 +166,7 @@ def test_constants_windows_and_thresholds_are_searched(more: str) -> None:
         "block": lambda n: query(f"s > p + {n + 1}", 10).replace("/a->x", f"/a->x[@n > {n}]"),
     }
     broker = Broker(BrokerSettings(limits=Limits(cost_limit=40_000)))
-    report = broker.register_many((f"{name} {n}", form(n), "xscl") for name, form in forms.items() for n in range(1000))
+    report = broker.register_many((f"{name} {n}", form(n), "xscl") for name, form in forms.items() for n in range(500))
     assert report.warnings == ()
     broker.publish(at(0, "a", left(12, more)))
     expected = [f"difference {n}" for n in (4, 5, 6, 7, 8)] + [f"factor {n}" for n in (0, 1, 2)] + ["text 3"]

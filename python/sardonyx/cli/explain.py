@@ -50,7 +50,8 @@ def explain(
 
     DOCUMENT is a file, - for standard input, or the id of a member or record as `sardonyx match` shows it. A join needs
     one DOCUMENT for each of its blocks, in their order; without --timestamp, each counts as one second after the one
-    before.
+    before. The block right of NOT FOLLOWED BY needs none. Further DOCUMENTs are possible partners of NEXT and NOT
+    FOLLOWED BY, or the members of a total.
 
     For a filter, you see which parts were true, the nodes that they selected, and the values that it cannot read, and
     how the index finds the subscription. For a transformation, you see the plan, what it shares with others, and the
@@ -61,6 +62,7 @@ def explain(
       sardonyx explain -s alerts.yaml --subscription-id bright message.xml
       sardonyx explain -s cheap.xq --subscription-id cheap message.xml
       sardonyx explain -s shipped.yaml --subscription-id shipped order.xml shipment.xml
+      sardonyx explain -s limits.yaml --subscription-id too-much --timestamp /payment/@time payments/*.xml
       sardonyx explain -s queries.txt --subscription-id 17 --json - < message.xml
       sardonyx explain -s queries.txt --subscription-id 17 --record paper 'all.xml.gz#41'
     """

@@ -10,7 +10,7 @@ use pyo3::types::{PyDict, PyList};
 use sardonyx_core::document::{Document, Limits};
 use sardonyx_core::join::Population;
 use sardonyx_core::join::buckets::Serial;
-use sardonyx_core::join::explain::{Explanation, GivenDocument, explain};
+use sardonyx_core::join::explain::{Explanation, GivenDocument, Needed, explain, needed};
 use sardonyx_core::join::outline::Outline;
 use sardonyx_core::join::parts::{DefinitionId, SourceKind};
 use sardonyx_core::join::witnesses::UnitWitness;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// A document as it is given to be explained: payload, stream, id and timestamp in microseconds.
 pub(crate) type Given = (Payload, Option<String>, String, i64);
 
-/// Explains a join, with one document for each block or none.
+/// Explains a join, with the documents that it needs or none.
 pub(crate) fn explained(
     population: &Population,
     id: &str,
@@ -31,9 +31,11 @@ pub(crate) fn explained(
     let Some(subscription) = population.find(id) else {
         return Err(Failed::Core(Fields::new("unknown_subscription", "no such join is registered")));
     };
-    let blocks = subscription.steps.len() + usize::from(population.queries()[subscription.steps[0]].key.left.is_some());
-    if !given.is_empty() && given.len() != blocks {
-        let message = format!("the join has {blocks} blocks; one document for each is needed, not {}", given.len());
+    let Needed { blocks, takes_more } = needed(population, subscription);
+    if !given.is_empty() && (given.len() < blocks || (given.len() > blocks && !takes_more)) {
+        let which = if takes_more { " that have to match" } else { "" };
+        let message =
+            format!("the join has {blocks} blocks{which}; one document for each is needed, not {}", given.len());
         return Err(Failed::Core(Fields::new("invalid_field", message)));
     }
     let documents =

@@ -350,23 +350,25 @@ class Account(Queries):
         self._publishing.population.update_database()
 
     def explain(
-        self, subscription: Subscription | str, document: Document | int, *, area: str | None = None
+        self,
+        subscription: Subscription | str,
+        document: Document | int,
+        *others: Document | int,
+        area: str | None = None,
     ) -> Explanation:
         """Why a document does or does not satisfy a subscription; nothing changes.
 
         `subscription` is the id of a registered one, whose area counts too, or a draft, for which `area` is GeoJSON.
-        `document` is the number of a stored one or any. Raises `SubscriptionError`, `DocumentError` and `QuotaError`.
+        `document` is the number of a stored one or any, and so are the `others` that a join takes, see
+        `Broker.explain`. Raises `SubscriptionError`, `DocumentError`, `InvalidFieldError` and `QuotaError`.
         """
         number, by_log = document if isinstance(document, int) else UNSTORED, False
-        if isinstance(document, int):
-            stored = self.document(document)
-            if stored is None:
-                raise DocumentError(f"there is no document number {document}")
-            document = Document(
-                stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at
+        limit = self.broker_settings.limits.document_bytes
+        if others and (size := self.stored_bytes([document, *others])) > limit:
+            raise InvalidFieldError(
+                f"the documents have {size:,} bytes, more than document_bytes = {limit:,}: give fewer"
             )
-        elif document.stream is None:
-            document = replace(document, stream=self._default_stream)
+        document, *further = map(self._to_explain, (document, *others))
         unindexed = self.unindexed_reasons(subscription) if isinstance(subscription, str) else []
         if isinstance(subscription, str):
             known = self.subscription(subscription)
@@ -377,12 +379,26 @@ class Account(Queries):
         subscription = self.complete(subscription)
         if (refusal := self.explanation_refusal(subscription)) is not None:
             raise refusal
+        if further and subscription.language != "xscl":
+            raise InvalidFieldError("only a join takes several documents: leave out `others`")
         with self.metered():
-            said = backtesting.alone(self, subscription, self.owner.budget(len(document.payload or b""))).explain(
-                document
-            )
+            budget = self.owner.budget(max(len(each.payload or b"") for each in (document, *further)))
+            said = backtesting.alone(self, subscription, budget).explain(document, *further)
             said = replace(said, hints=(*said.hints, *unindexed)) if unindexed else said
             return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
+
+    def stored_bytes(self, documents: Iterable[Document | int]) -> int:
+        """The size of those documents that are given by their numbers, without loading them."""
+        return sum(self.document_size(each) for each in documents if isinstance(each, int))
+
+    def _to_explain(self, document: Document | int) -> Document:
+        """The stored document of a number, or a given one in the default stream if it names none."""
+        if isinstance(document, Document):
+            return replace(document, stream=self._default_stream) if document.stream is None else document
+        stored = self.document(document)
+        if stored is None:
+            raise DocumentError(f"there is no document number {document}")
+        return Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
 
     def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:
         """Why a tenant may not have a subscription explained, if it may not."""

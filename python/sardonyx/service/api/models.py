@@ -295,8 +295,19 @@ class Place(Model):
     newest: bool = Field(default=False, description="Skip the backlog, and deliver only new notifications.")
 
 
+class OtherDocument(Model):
+    """A further document for the explanation of a join."""
+
+    document: Number | None = Field(default=None, description="The number of a stored document.")
+    payload: str | None = Field(default=None, description="Or any document.")
+    stream: str | None = Field(default=None, description="The stream of `payload`.")
+    timestamp: Time | None = Field(
+        default=None, description="The timestamp of `payload`; by default one second after the document before."
+    )
+
+
 class Question(Model):
-    """A subscription and a document."""
+    """A subscription and a document; for a join, several."""
 
     subscription_id: str | None = Field(default=None, description="A registered subscription.")
     draft: Draft | None = Field(default=None, description="Or an unregistered one.")
@@ -307,6 +318,13 @@ class Question(Model):
         default=None, description="The value of `current-dateTime()` for `payload`; by default now."
     )
     area: dict[str, Any] | None = Field(default=None, description="The area of `draft`, as GeoJSON.")
+    timestamp: Time | None = Field(default=None, description="For a join, the timestamp of `payload`.")
+    others: list[OtherDocument] = Field(
+        default=[],
+        max_length=50,
+        description="For a join, the documents of its further blocks in their order; then possible partners of `NEXT` "
+        "and `NOT FOLLOWED BY`, or further members of a total.",
+    )
 
     def asked(self) -> Subscription | str:
         """The subscription. Raises `InvalidFieldError` unless exactly one is given."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import asdict
+from datetime import datetime
 from functools import cache
 from typing import Any
 
@@ -14,7 +15,7 @@ from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Document
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.access.stored import turn
-from sardonyx.service.api.models import BacktestState, ExplanationState, Question, Test, UnreadableState
+from sardonyx.service.api.models import BacktestState, ExplanationState, OtherDocument, Question, Test, UnreadableState
 from sardonyx.service.problems import documented
 from sardonyx.subscriptions.unreadable import Unreadable
 
@@ -29,14 +30,11 @@ def router() -> APIRouter:
     @routes.post("/explain", response_model=ExplanationState, responses=documented(404))
     async def explain(account: Caller, request: Request, question: Question) -> Any:
         """Why a document does or does not satisfy a subscription, part by part. Nothing changes."""
-        if (question.document is None) == (question.payload is None):
-            raise InvalidFieldError("give either `document` or `payload`")
-        document: Document | int = question.document or 0
-        if question.payload is not None:
-            document = Document("document", question.payload, question.stream, arrival=question.arrival)
-        async with turn(request, account.document_size, question.document):
+        documents = [_document(question, "document", question.arrival)]
+        documents += (_document(each, f"document {place}") for place, each in enumerate(question.others, 2))
+        async with turn(request, account.stored_bytes, documents):
             said = await run_in_threadpool(
-                lambda: account.explain(question.asked(), document, area=_text(question.area))
+                lambda: account.explain(question.asked(), *documents, area=_text(question.area))
             )
         return {
             "matched": said.matched,
@@ -72,6 +70,15 @@ def _unreadable(found: Unreadable) -> dict[str, Any]:
         for each in found.examples
     ]
     return {**{name: getattr(found, name) for name in UnreadableState.model_fields}, "examples": examples}
+
+
+def _document(given: Question | OtherDocument, name: str, arrival: datetime | None = None) -> Document | int:
+    """A document of a question, or the number of a stored one."""
+    if (given.document is None) == (given.payload is None):
+        raise InvalidFieldError("give either `document` or `payload`")
+    if given.payload is None:
+        return given.document or 0
+    return Document(name, given.payload, given.stream, given.timestamp, arrival=arrival)
 
 
 def _text(area: dict[str, Any] | None) -> str | None:

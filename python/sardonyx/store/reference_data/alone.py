@@ -72,11 +72,11 @@ class Alone:
             found.results[document.document_id] = {who: result for who, result in pairs if result is not None}
         return found
 
-    def explain(self, document: Document) -> Explanation:
+    def explain(self, document: Document, *others: Document) -> Explanation:
         """As `Broker.explain`, with the current values of its look-ups. Where one fails, `error` says so."""
         own = self._subscription
         if self._matcher is None or self._translation is None:
-            return self._broker.explain(own.subscription_id, document)
+            return self._broker.explain(own.subscription_id, document, *others)
         enrichment = Enrichment(document, self._translation.uses, self._broker.settings.limits)
         values: dict[str, Values] = {}
         errors = []
