@@ -73,7 +73,8 @@ def test_ten_minutes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "outputs"), [("publishing", 3), ("subscriptions", 1), ("notifications", 2), ("keys", 1), ("monitoring", 2)]
+    ("name", "outputs"),
+    [("publishing", 3), ("subscriptions", 1), ("notifications", 2), ("keys", 1), ("monitoring", 2), ("deadlines", 1)],
 )
 def test_pages_that_continue_the_first(name: str, outputs: int, tmp_path: Path) -> None:
     async def run() -> int:

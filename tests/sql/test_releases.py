@@ -55,7 +55,15 @@ def old(request: pytest.FixtureRequest, tmp_path: Path) -> Database:
     return unpack("store.db", tmp_path) if request.param == "sqlite" else request.getfixturevalue("installed")
 
 
-NEW_COLUMNS = {"api_key": 2, "endpoint": 6, "former_subscription": 2, "source": 1, "store": 2, "subscription": 4}
+NEW_COLUMNS = {
+    "api_key": 2,
+    "endpoint": 6,
+    "former_subscription": 2,
+    "notification": 1,
+    "source": 1,
+    "store": 2,
+    "subscription": 4,
+}
 
 
 @contextmanager

@@ -36,6 +36,12 @@ class Reader:
         """By partition, the offset after the records that `take` has returned, and after commit markers."""
         self._committed: dict[int, int] = {}
         self._checked_at = self._committed_at = 0.0
+        self._at_end: set[int] = set()
+        """The partitions whose last event was their end."""
+        self._reached_end: set[int] = set()
+        """The partitions that were read to their end since the cluster last answered a check."""
+        self.is_caught_up = False
+        """Whether the last `take` has shown that the cluster is there, and that no partition has a backlog."""
 
     @property
     def position(self) -> tuple[str, dict[int, int]]:
@@ -66,6 +72,7 @@ class Reader:
         positions = {each.partition: known.get(each.partition) for each in places}
         starts = clients.resume(consumer, name, positions, cluster=config)
         self._topic, self._checked_at = topic, time.monotonic()
+        self._at_end, self._reached_end = set(), set()
         self._offsets, self._committed = {each.partition: each.offset for each in starts}, {}
         self.commit()  # fails before anything is read if the group is another application's
         consumer.assign(starts)
@@ -91,10 +98,13 @@ class Reader:
 
     def take(self) -> list[Received]:
         """The next committed records; none if none arrives soon."""
+        self.is_caught_up = False
         if time.monotonic() - self._checked_at > CHECK_SECONDS:
             if self._connection.describe(self._name) != self._topic:
                 self.open(stored=dict([self.position]))
             self._checked_at = time.monotonic()
+            self.is_caught_up = self._reached_end.issuperset(self._offsets)
+            self._reached_end = set(self._at_end)
         assert self._consumer is not None
         records: list[Received] = []
         size, offsets = 0, {}
@@ -109,8 +119,16 @@ class Reader:
                 raise KafkaException(error)
             _, partition, offset = clients.place_of(message)
             offsets[partition] = offset + 1 if error is None else offset
+            (self._at_end.discard if error is None else self._at_end.add)(partition)
         self._offsets |= offsets
+        self._reached_end.update(each for each in offsets if each in self._at_end or self._is_near_end(each))
         return records
+
+    def _is_near_end(self, partition: int) -> bool:
+        """Under a steady flow no end is reported. The last offset may be a commit marker, which is not handed out."""
+        assert self._consumer is not None
+        _, end = self._consumer.get_watermark_offsets(TopicPartition(self._name, partition), cached=True)
+        return bool(0 <= end <= self._offsets[partition] + 1)
 
     def commit(self) -> None:
         """Commit all that `take` has returned. Raises `SettingsError` if the group has members."""

@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.wiring import Stages
 from sardonyx.store import notifications
+from sardonyx.store.db.failures import DATABASE_ERRORS
 from sardonyx.store.db.fence import DisplacedError
 from sardonyx.store.maintenance import retention
 from sardonyx.store.maintenance.counting import count_matches, mark_reported, silent
+from sardonyx.store.reading.history import last_document
 
 __all__ = ["Maintenance"]
 
@@ -37,6 +40,7 @@ class Maintenance:
             _every(1, "following subscriptions", lambda: asyncio.to_thread(self._publishing.follow)),
             _every(1, "reporting suspensions", self._publishing.notices.report_suspensions),
             _every(5, "matching delayed subscriptions", self.match_waiting),
+            _every(1, "firing deadlines", self.fire_deadlines, longest_pause=5),
             _every(1, "checking the lock", keep_claim),
             _every(60, "counting matches", self.watch),
             _every(600, "retention and saving state", self.tidy),
@@ -61,6 +65,11 @@ class Maintenance:
         await asyncio.to_thread(self._publishing.delayed.match_waiting)
         self._log.look()
 
+    async def fire_deadlines(self) -> None:
+        """Make the notifications of joins that are due because time has passed."""
+        if not self._stages.is_displaced:
+            await self._publishing.pass_time(partial(asyncio.get_running_loop().call_soon_threadsafe, self._log.look))
+
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""
         if self._stages.is_displaced:
@@ -79,13 +88,9 @@ class Maintenance:
         stages = self._stages
         gaps: dict[str, int] = {}
         try:
+            up_to = await asyncio.to_thread(self._deletable)
             await asyncio.to_thread(
-                retention.delete_old,
-                self._store,
-                stages.settings.keep_days,
-                stages.clock.now(),
-                gaps,
-                stages.exported_up_to,
+                retention.delete_old, self._store, stages.settings.keep_days, stages.clock.now(), gaps, up_to
             )
         finally:
             for name in gaps:
@@ -96,6 +101,22 @@ class Maintenance:
         await self.watch(learnt=True)
         await asyncio.to_thread(self._publishing.save)
         stages.tenants.strikes.expire()
+
+    def _deletable(self) -> int | None:
+        """The number of the last document that retention may delete; None for all.
+
+        After a crash, joins are given the documents since their snapshot again, and a deleted one would seem absent.
+        """
+        exported = self._stages.exported_up_to
+        if not self._publishing.deadlines.is_used:
+            return exported
+        last = last_document(self._store)
+        try:
+            self._publishing.save_joins()
+        except (OSError, *DATABASE_ERRORS) as error:  # on a full disk, only retention makes room
+            _logger.error("the state of joins cannot be saved before retention: %s", getattr(error, "orig", error))
+            return exported
+        return last if exported is None else min(last, exported)
 
 
 async def _every(

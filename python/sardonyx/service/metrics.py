@@ -6,7 +6,8 @@ import logging
 import threading
 from collections import Counter as Tally
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
 from functools import cache
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
@@ -29,6 +30,7 @@ _UNCOUNTED = 100
 """Transactions, or documents of one transaction, that are counted without waiting for a scrape."""
 _Outcome = tuple[str | None, bool, DeadLetter | None, int, str | None]
 """Of a document: its stream, whether it is a duplicate, its refusal, its notifications, its warning."""
+_ReadFlags = Callable[[], Mapping[tuple[str, ...], bool]]
 _log = logging.getLogger("sardonyx")
 
 
@@ -71,6 +73,14 @@ class Metrics(Collector):
             self._state.store_gauges.append((name, description, read))
         else:
             Gauge(name, description, registry=self.registry).set_function(read)
+
+    def flags(self, name: str, description: str, labels: list[str], read: _ReadFlags) -> None:
+        """Add a gauge with labels, whose values `read` returns at each scrape."""
+        self.registry.register(_Flags(name, description, labels, read))
+
+    def notified(self, count: int) -> None:
+        """Count notifications that belong to no published document. Thread-safe."""
+        self._notifications.inc(count)
 
     def watch(self, runners: Iterable[Runner]) -> None:
         """Add the failures and duplicates of sources. `runners` is read anew at each scrape."""
@@ -118,6 +128,21 @@ class Metrics(Collector):
     def text(self) -> bytes:
         """All of them."""
         return generate_latest(self.registry)
+
+
+@dataclass(eq=False)
+class _Flags(Collector):
+    name: str
+    description: str
+    labels: list[str]
+    read: _ReadFlags
+
+    def collect(self) -> Iterator[Metric]:
+        """The values as they are now."""
+        family = GaugeMetricFamily(self.name, self.description, labels=self.labels)
+        for labels, is_set in sorted(self.read().items()):
+            family.add_metric(labels, is_set)
+        yield family
 
 
 class _Sources(Collector):

@@ -93,6 +93,7 @@ class Service(Account, OldService):
         await asyncio.to_thread(self.claim)
         await asyncio.to_thread(adopt_stored, self.references)
         await asyncio.to_thread(stages.publishing.save_tenant_joins)
+        await asyncio.to_thread(stages.publishing.start, stages.metrics.notified)
         if stages.site is not None:  # before the first document, since the first cursor is at the end
             stages.exported_up_to = (await asyncio.to_thread(Outbox, self.store)).cursor
         await self.log.start()
@@ -155,6 +156,10 @@ class Service(Account, OldService):
     async def match_waiting(self) -> None:
         """Make the notifications of subscriptions that accept a delay, when it is over."""
         await self._maintenance.match_waiting()
+
+    async def fire_deadlines(self) -> None:
+        """Report the absences and totals that are due; after `start`, that also happens once a second."""
+        await self._maintenance.fire_deadlines()
 
     async def watch(self, *, learnt: bool = False) -> None:
         """Count matches, and tell the owners of subscriptions that nothing matches any more."""

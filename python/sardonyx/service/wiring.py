@@ -68,6 +68,7 @@ class Stages:
         self.intake = Intake(store, settings, self.publishing)
         self.remarks = Remarks(population.streams)
         self.supervisor = Supervisor(settings, store, clock, self.intake)
+        self.publishing.timekeeper.outages.progress = self.supervisor.progress
         self.identity = self.supervisor.shared.service_id
         self.log = Log(store, self.tenants.buffers_of)
         self.metrics = Metrics(Queries(store), settings.streams, lambda: population.broker, self.log.stalls)
@@ -103,6 +104,9 @@ class Stages:
         gauge("sardonyx_tenants", "Tenants.", lambda: len(self.tenants))
         join_bytes = publishing.tenant_joins.state_bytes
         gauge("sardonyx_tenant_join_state_bytes", "The state of all tenants' joins.", join_bytes)
+        gauge("sardonyx_join_deadlines", "Open deadlines of all joins.", publishing.deadlines.count)
+        held = "1 for each stream whose deadlines wait for a source."
+        self.metrics.flags("sardonyx_join_time_held", held, ["stream", "cause"], publishing.timekeeper.held_streams)
         suspended = partial(suspension.suspended, self.store)
         gauge("sardonyx_subscriptions_suspended", "Subscriptions that are suspended.", suspended, reads_store=True)
         with_lookups = partial(len, publishing.population.with_lookups)

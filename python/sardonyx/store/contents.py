@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any, Protocol
 
 import sqlalchemy as sa
@@ -14,6 +16,7 @@ from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.store import tables
 from sardonyx.store.db.database import has_extras
+from sardonyx.store.details import Details
 from sardonyx.store.documents import as_bytes
 from sardonyx.store.notifications import Row
 from sardonyx.store.sizes import size_of
@@ -58,9 +61,9 @@ def copies_of(rows: Collection[Row], copies_bytes: int | None) -> Copies:
     if sum(len(row[3] or "") for row in rows) * 4 <= copies_bytes:  # UTF-8 takes up to 4 bytes
         return {}
     groups: Copies = {}
-    for number, _, subscription_id, result, name in rows:
-        if number is not None and result:
-            groups.setdefault((number, result), []).append((subscription_id, name))
+    for row in rows:
+        if row[0] is not None and row[3]:
+            groups.setdefault((row[0], row[3]), []).append((row[2], row[4]))
     groups = {key: members for key, members in groups.items() if len(members) > 1}
     size = sum(size_of(result) * (len(members) - 1) for (_, result), members in groups.items())
     return groups if size > copies_bytes else {}
@@ -75,12 +78,18 @@ def store_once(connection: sa.Connection, copies: Copies, prefix: str = "") -> N
         connection.execute(sa.insert(tables.shared_result), row)
 
 
-def write_derived(connection: sa.Connection, documents: Sequence[Document], origins: Mapping[str, int]) -> None:
-    """Keep documents that joins published; `origins` has, by their id, the number of the one that led to each."""
+def write_derived(connection: sa.Connection, documents: Sequence[Document], origins: Mapping[str, int | None]) -> None:
+    """Keep documents that joins published; `origins` has, by their id, the number of the one that led to each.
+
+    It has None for those that were published because time passed.
+    """
     if documents and has_extras(connection):
         insert = sqlite.insert if connection.dialect.name == "sqlite" else postgresql.insert
+        now = datetime.now(UTC)
         values = (
-            (each.document_id, origins[each.document_id], each.stream, as_bytes(each.payload)) for each in documents
+            (name, origins[name], each.stream, as_bytes(each.payload), None if origins[name] else now)
+            for each in documents
+            for name in [each.document_id]
         )
         rows = [dict(zip(_derived.keys(), row, strict=True)) for row in values]
         connection.execute(insert(tables.derived_document).on_conflict_do_nothing(), rows)
@@ -97,7 +106,11 @@ def as_notifications(connection: sa.Connection, ids: NotificationIds, rows: Sequ
         own = ids.of_stored(row.notification_id, row.document_id, row.subscription_id, stream)
         if row.document is not None and row.notification_id is None:  # else whoever made the id has observed it
             ids.observe([(row.document_id, stream)])
-        found.append(Notification(row.document_id, row.subscription_id, own, result))
+        notification = Notification(row.document_id, row.subscription_id, own, result)
+        if text := getattr(row, "details", None):
+            details = Details.of(text)
+            notification = replace(notification, kind=details.kind, due=details.due)
+        found.append(notification)
     return found
 
 

@@ -160,10 +160,15 @@ def _written(moment: datetime | None, dialect: str) -> datetime | str | None:
     return datetime.isoformat(moment, " ", "microseconds")[:26] if dialect == "sqlite" else moment
 
 
-def write_letters(connection: sa.Connection, letters: Sequence[tuple[int | None, DeadLetter]]) -> None:
-    """Write dead letters, each with the number of its document."""
+def write_letters(
+    connection: sa.Connection, letters: Sequence[tuple[int | None, DeadLetter]], *, with_ids: bool = False
+) -> None:
+    """Write dead letters, each with the number of its document; `with_ids`, those without one name their document."""
     if letters:
-        rows = [{"document": number, **_letter_row(letter)} for number, letter in letters]
+        rows = [
+            {"document": number, "document_id": it.document_id if with_ids and not number else None, **_letter_row(it)}
+            for number, it in letters
+        ]
         connection.execute(sa.insert(tables.dead_letter), rows)
 
 

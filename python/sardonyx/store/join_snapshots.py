@@ -29,12 +29,14 @@ class Snapshot(NamedTuple):
     document: int
     """The number of the last document that it covers."""
     content: bytes
+    advance: int = 0
+    """The number of the last advance that it covers."""
 
 
 def save(database: Database, snapshots: Mapping[str, Snapshot | None]) -> None:
     """Replace the snapshots of some tenants, atomically; None removes one."""
     rows = (
-        {"tenant": tenant, "part": part, "document": each.document, "content": each.content[at : at + _PART_BYTES]}
+        {**each._asdict(), "tenant": tenant, "part": part, "content": each.content[at : at + _PART_BYTES]}
         for tenant, each in snapshots.items()
         if each is not None
         for part, at in enumerate(range(0, len(each.content), _PART_BYTES))
@@ -47,7 +49,7 @@ def save(database: Database, snapshots: Mapping[str, Snapshot | None]) -> None:
 
 def load(database: Database, tenant: str) -> Snapshot | None:
     """A tenant's snapshot; None if there is none, or if it covers documents that a restore has taken back."""
-    asked = sa.select(_snapshot.document, _snapshot.content).filter_by(tenant=tenant).order_by(_snapshot.part)
+    asked = tables.join_snapshot.select().filter_by(tenant=tenant).order_by(_snapshot.part)
     with database.reading() as connection:
         parts = connection.execute(asked).all()
         if not parts:
@@ -55,7 +57,7 @@ def load(database: Database, tenant: str) -> Snapshot | None:
         if connection.dialect.name == "postgresql" and parts[0].document > _last_number(database, connection):
             _log.warning("rebuilding a join state: its snapshot is newer than the table `document`")
             return None
-    return Snapshot(parts[0].document, b"".join(part.content for part in parts))
+    return Snapshot(parts[0].document, b"".join(part.content for part in parts), parts[0].advance or 0)
 
 
 def _last_number(database: Database, connection: sa.Connection) -> int:
@@ -65,8 +67,10 @@ def _last_number(database: Database, connection: sa.Connection) -> int:
     return int(max(drawn or 0, connection.scalar(sa.select(sa.func.max(tables.document.c.number))) or 0))
 
 
-def advance(database: Database, document: int, but: Collection[str]) -> None:
-    """Record that the snapshots of all tenants but some are also the state after a later document."""
+def advance(database: Database, document: int, last_advance: int, but: Collection[str]) -> None:
+    """Record that the snapshots of all tenants but some are also the state after a later document and advance."""
     is_current = _snapshot.tenant.not_in([OPERATOR, *but]) & (_snapshot.document < document)
     with database.writing() as connection:
-        connection.execute(sa.update(tables.join_snapshot).where(is_current).values(document=document))
+        connection.execute(
+            sa.update(tables.join_snapshot).where(is_current), {"document": document, "advance": last_advance}
+        )

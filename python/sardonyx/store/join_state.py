@@ -12,21 +12,23 @@ from datetime import UTC, datetime
 from functools import partial
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
+from typing import NamedTuple
 
 from sardonyx.broker import Broker
 from sardonyx.errors import SardonyxError
-from sardonyx.joins.session import Reception
+from sardonyx.joins.session import Joined, Reception
 from sardonyx.model import DeadLetter, Document
 from sardonyx.settings import JoinSettings
-from sardonyx.store import Store, join_snapshots
+from sardonyx.store import Store, join_advances, join_snapshots
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import write_letters
+from sardonyx.store.join_advances import Advance, Logged
 from sardonyx.store.join_snapshots import Snapshot
 from sardonyx.store.reading import history
 from sardonyx.store.scope import tenant_of
 from sardonyx.store.tenants import Registration
 
-__all__ = ["AddJoins", "JoinMemory"]
+__all__ = ["AddJoins", "JoinMemory", "tenant_key"]
 
 AddJoins = Callable[[str, Sequence[Registration]], object]
 """Adds joins to those of an owner whose state is being rebuilt."""
@@ -39,8 +41,15 @@ _registered = attrgetter("changed_at")
 _log = logging.getLogger("sardonyx")
 
 
+class _Position(NamedTuple):
+    """The numbers of the last document and the last advance that a state reflects."""
+
+    document: int
+    advance: int
+
+
 class JoinMemory(ABC):
-    """Keeps the state of joins as a snapshot from time to time, and as the documents that the store has had since.
+    """Keeps the state of joins as a snapshot from time to time, and as the documents and advances since then.
 
     Each owner of joins has a state and a snapshot of its own. An owner is named by the prefix of its stored ids, which
     is empty for the operator. Subclasses say which broker holds an owner's joins and which documents those get. Saving,
@@ -59,10 +68,33 @@ class JoinMemory(ABC):
         self._store, self._settings, self._keep_days, self._now = store, settings, keep_days, now
         self._covered = history.last_document(store)
         """The number of the last document that the state reflects."""
+        self._last_advance = join_advances.last(store)
+        """The same for advances."""
         self._unsaved: set[str] = set()
         """The owners whose snapshot is outdated."""
         self._uncommitted: set[str] = set()
-        """The owners whose state may reflect other documents than the stored ones."""
+        """The owners whose state may reflect other documents or advances than the stored ones."""
+
+    @abstractmethod
+    def owners(self) -> list[str]:
+        """The owners that have joins. Thread-safe."""
+
+    def broker(self, owner: str) -> Broker | None:
+        """The broker that holds an owner's joins, to look at; None if the owner has none. Thread-safe."""
+        return self._broker_of(owner)
+
+    def readable(self, owner: str) -> Collection[str] | None:
+        """The streams of documents that an owner's joins may read; None for all."""
+        return self._streams([owner])
+
+    def given_to(self, owner: str, documents: Sequence[Document]) -> Sequence[int]:
+        """The ascending positions of the documents that an owner's joins would get."""
+        return self._route(documents).get(owner, ())
+
+    @property
+    def changed_owners(self) -> Collection[str]:
+        """The owners whose state the next `commit` is about."""
+        return self._uncommitted
 
     @abstractmethod
     def _broker_of(self, owner: str) -> Broker | None:
@@ -86,13 +118,12 @@ class JoinMemory(ABC):
 
     def _read(self, owner: str) -> Iterator[tuple[str, Snapshot]]:
         """An owner's snapshots with where each is kept, the best first."""
-        if (snapshot := join_snapshots.load(self._store, tenant_of(owner) or join_snapshots.OPERATOR)) is not None:
+        if (snapshot := join_snapshots.load(self._store, tenant_key(owner))) is not None:
             yield "the snapshot in the database", snapshot
 
     def _write(self, snapshots: Mapping[str, Snapshot | None]) -> None:
         """Replace the snapshots of some owners; None removes one."""
-        by_tenant = {tenant_of(owner) or join_snapshots.OPERATOR: each for owner, each in snapshots.items()}
-        join_snapshots.save(self._store, by_tenant)
+        join_snapshots.save(self._store, {tenant_key(owner): each for owner, each in snapshots.items()})
 
     def _save(self, owners: Iterable[str]) -> None:
         """Write the snapshots of those of some owners that are outdated."""
@@ -100,7 +131,7 @@ class JoinMemory(ABC):
             snapshots: dict[str, Snapshot | None] = dict.fromkeys(group)
             for owner in group:
                 if (broker := self._broker_of(owner)) is not None:
-                    snapshots[owner] = Snapshot(self._covered, broker._dump_state())
+                    snapshots[owner] = Snapshot(self._covered, broker._dump_state(), self._last_advance)
             self._write(snapshots)
             self._unsaved.difference_update(group)
 
@@ -120,9 +151,25 @@ class JoinMemory(ABC):
                 size += broker._session.state.stats()["join_state_bytes"]
         return groups
 
-    def commit(self, last_document: int) -> None:
-        """Note that the documents which joins have met are stored, up to this number."""
+    def fire(self, owner: str, advance: Advance) -> Joined | None:
+        """Make one call of an advance; None if nothing was due. Otherwise log it and `commit`, or `repair`."""
+        if (broker := self._broker_of(owner)) is None:
+            return None
+        state, was_committed = broker._session.state, owner not in self._uncommitted
+        before = (state.next_deadline_us, state.stats()["join_deadlines"])
+        self._uncommitted.add(owner)
+        joined = broker._session.advance(broker.index, advance.time_us, advance.advanced_at, advance.held, advance.most)
+        has_results = joined.notifications or joined.dead_letters or joined.derived
+        if has_results or before != (state.next_deadline_us, state.stats()["join_deadlines"]):
+            return joined
+        if was_committed:
+            self._uncommitted.discard(owner)
+        return None
+
+    def commit(self, last_document: int, last_advance: int = 0) -> None:
+        """Note that the documents and advances which joins have met are stored, up to these numbers."""
         self._covered = max(self._covered, last_document)
+        self._last_advance = max(self._last_advance, last_advance)
         self._unsaved |= self._uncommitted
         self._uncommitted = set()
 
@@ -136,13 +183,21 @@ class JoinMemory(ABC):
         if (fence := fence_of(self._store.engine)) is not None:
             fence.check()  # otherwise the documents since the snapshots are another process's
         covered = {owner: self._load(owner) for owner in self._uncommitted if self._broker_of(owner) is not None}
-        self._replay({owner: number for owner, number in covered.items() if number is not None})
-        if lost := [owner for owner, number in covered.items() if number is None]:
+        self._replay({owner: position for owner, position in covered.items() if position is not None})
+        if lost := [owner for owner, position in covered.items() if position is None]:
             self._rebuild(lost)
         self._uncommitted = set()
 
-    def _load(self, owner: str) -> int | None:
-        """Load an owner's best readable snapshot; returns the number of its last document, or None without one."""
+    def _catch_up(self) -> None:
+        """A snapshot must cover what other processes have stored, or it could replace a better one of theirs."""
+        self.repair()
+        last = _Position(history.last_document(self._store), join_advances.last(self._store))
+        if last.document > self._covered or last.advance > self._last_advance:
+            self._replay(dict.fromkeys(self.owners(), _Position(self._covered, self._last_advance)))
+            self.commit(*last)
+
+    def _load(self, owner: str) -> _Position | None:
+        """Load an owner's best readable snapshot; returns what it covers, or None without one."""
         broker = self._broker_of(owner)
         assert broker is not None
         for place, snapshot in self._read(owner):
@@ -152,11 +207,11 @@ class JoinMemory(ABC):
                 _log.error("rebuilding the join state of %s from stored documents: %s: %s", _name(owner), place, error)
             else:
                 self._unsaved.discard(owner)
-                return snapshot.document
+                return _Position(snapshot.document, snapshot.advance)
         return None
 
     def _rebuild(self, owners: Collection[str]) -> None:
-        """Make states from the stored documents alone. Each join meets those that came after its registration."""
+        """Make states from the stored documents and advances. Each join meets those after its registration."""
         joins = {owner: self._registrations(owner) for owner in owners}
         first = {owner: min(each.changed_at for each in own) for owner, own in joins.items() if own}
         start = history.last_document(self._store, before=min(first.values(), default=None))
@@ -166,7 +221,7 @@ class JoinMemory(ABC):
                 for owner, own in joins.items()
                 for moment, together in groupby(sorted(own, key=_registered), _registered)
             )
-            full = self._replay(dict.fromkeys(first, start), sorted(due, key=itemgetter(0)))
+            full = self._replay(dict.fromkeys(first, _Position(start, 0)), sorted(due, key=itemgetter(0)), start)
         for owner, since in first.items():
             _log.warning("rebuilt the join state of %s from the documents stored since %s", _name(owner), _shown(since))
             self._report_deleted(owner, joins[owner])
@@ -177,30 +232,53 @@ class JoinMemory(ABC):
         self._save(owners)
 
     def _replay(
-        self, after: Mapping[str, int], events: Iterable[tuple[datetime, Callable[[], object]]] = ()
-    ) -> set[str]:
-        """Let each owner's joins meet the stored documents after a number; what they found then is in the store.
+        self, after: Mapping[str, _Position], events: Iterable[tuple[datetime, Callable[[], object]]] = (),
+        empty_until: int = 0,
+    ) -> set[str]:  # fmt: skip
+        """Let each owner's joins meet the documents and advances after a position; what they found is in the store.
 
         Documents count as arriving when they first did. `events` are what else happened to the joins, in the order of
-        their times. Each is repeated before the first document that did not arrive earlier. Returns the owners whose
-        state had no room for some documents.
+        their times. Each is repeated before the first document that did not arrive earlier. Advances before the
+        document `empty_until` are left out. Returns the owners whose state had no room for some documents.
         """
         full: set[str] = set()
         if not after:
             return full
-        stored = history.documents_after(self._store, min(after.values()), self._streams(after))
+        first = _Position(*map(min, zip(*after.values(), strict=True)))
+        stored = history.documents_after(self._store, first.document, self._streams(after))
+        owners = {tenant_key(owner): owner for owner in after}
+        advances = join_advances.after(self._store, first.advance, empty_until, owners)
+        advance = next(advances, None)
         reception, due = Reception(self._settings, is_replay=True), deque(events)
         while page := list(islice(stored, _REPLAYED)):
             start = 0
-            for position, (_, document) in enumerate(page):
+            for position, (number, document) in enumerate(page):
+                while advance is not None and advance.document < number:
+                    full |= self._meet(page[start:position], after, reception)
+                    start = position
+                    self._repeat(owners[advance.advance.tenant], advance, after)
+                    advance = next(advances, None)
                 while due and document.arrival is not None and due[0][0] <= document.arrival:
                     full |= self._meet(page[start:position], after, reception)
                     start = position
                     due.popleft()[1]()
             full |= self._meet(page[start:], after, reception)
+        while advance is not None:
+            self._repeat(owners[advance.advance.tenant], advance, after)
+            advance = next(advances, None)
         return full
 
-    def _meet(self, stored: Sequence[tuple[int, Document]], after: Mapping[str, int], reception: Reception) -> set[str]:
+    def _repeat(self, owner: str, logged: Logged, after: Mapping[str, _Position]) -> None:
+        if logged.number > after[owner].advance and (broker := self._broker_of(owner)) is not None:
+            _, time_us, held, most, advanced_at, calls = logged.advance
+            for _ in range(calls):
+                broker._session.advance(broker.index, time_us, advanced_at, held, most)
+            self._unsaved.add(owner)
+        self._last_advance = max(self._last_advance, logged.number)
+
+    def _meet(
+        self, stored: Sequence[tuple[int, Document]], after: Mapping[str, _Position], reception: Reception
+    ) -> set[str]:
         """Let joins meet documents, given with their numbers; returns the owners whose state had no room for one."""
         full: set[str] = set()
         if not stored:
@@ -209,7 +287,7 @@ class JoinMemory(ABC):
         arrived = reception.receive(documents, datetime.now(UTC))
         for owner, positions in self._route(documents).items():
             if owner in after and (broker := self._broker_of(owner)) is not None:
-                for start, end in spans([at for at in positions if stored[at][0] > after[owner]]):
+                for start, end in spans([at for at in positions if stored[at][0] > after[owner].document]):
                     joined = broker._session.join(broker.index, arrived.slice(start, end), threads=self._threads)
                     self._unsaved.add(owner)
                     if any(letter.kind == "state_limit" for letter in joined.dead_letters):
@@ -234,6 +312,8 @@ class JoinMemory(ABC):
                     f"the join's state was rebuilt from the stored documents, but those of the stream {cut[0]!r} from "
                     f"before {kept_since} are past keep_days; it misses what it would have found with them"
                 )
+                if "absence" in (broker.index.join_outline(name) or {}).get("operators", ()):
+                    message += ", and may report them as absent"
                 self._report(DeadLetter("join_state", message, subscription_id=name))
 
     def _report(self, letter: DeadLetter) -> None:
@@ -269,6 +349,15 @@ def spans(positions: Sequence[int]) -> Iterator[tuple[int, int]]:
     for _, run in groupby(enumerate(positions), lambda each: each[1] - each[0]):
         own = [position for _, position in run]
         yield own[0], own[-1] + 1
+
+
+def tenant_key(owner: str) -> str:
+    """What the column `tenant` holds for an owner.
+
+    >>> tenant_key("@acme:"), tenant_key("")
+    ('acme', '')
+    """
+    return tenant_of(owner) or join_snapshots.OPERATOR
 
 
 def _name(owner: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
@@ -16,6 +16,7 @@ from sardonyx.store.db import engines
 from sardonyx.store.db.database import Database
 from sardonyx.store.documents import is_storable, write_letters
 from sardonyx.store.publishing import Transaction
+from sardonyx.store.scope import TENANT_NOTICES
 
 __all__ = ["Found", "Lookup", "StatedId"]
 
@@ -31,6 +32,14 @@ _IN_STREAM = sa.select(_document.number, _document.document_id, _document.payloa
     _document.stream == sa.bindparam("stream")
 )
 _BY_IDS = _IN_STREAM.where(_document.document_id.in_(sa.bindparam("ids", expanding=True)))
+_NUMBERS = _BY_IDS.with_only_columns(_document.document_id, _document.number)
+# One look into the index for each stream; DISTINCT would read all of it.
+_STREAMS = sa.text("""
+WITH RECURSIVE known (name) AS (
+    SELECT min(stream) FROM document
+    UNION ALL SELECT (SELECT min(stream) FROM document WHERE stream > name) FROM known WHERE name IS NOT NULL
+) SELECT name FROM known WHERE name NOT LIKE :notices
+""").bindparams(notices=TENANT_NOTICES)
 _BY_NUMBERS = _IN_STREAM.where(_document.number.in_(sa.bindparam("numbers", expanding=True)))
 _BY_ALIAS = (
     _IN_STREAM.with_only_columns(_document.number)
@@ -85,6 +94,18 @@ class Lookup:
             for start in range(0, len(names), _IDS)
             for each in self._read(_BY_IDS, stream, ids=names[start : start + _IDS])
         }
+
+    def numbers(self, ids: Collection[str], streams: Collection[str] | None) -> dict[str, dict[str, int]]:
+        """By id and stream, the numbers of stored documents; without `streams`, in all but tenants' notices."""
+        found: dict[str, dict[str, int]] = {}
+        names = list(filter(is_storable, ids))
+        with self._connection() as connection:
+            for stream in connection.scalars(_STREAMS).all() if streams is None else streams:
+                for start in range(0, len(names), _IDS):
+                    asked = {"stream": stream, "ids": names[start : start + _IDS]}
+                    for name, number in connection.execute(_NUMBERS, asked):
+                        found.setdefault(name, {})[stream] = number
+        return found
 
     def by_stated_id(
         self, stream: str | None, sender: str | None, name: str, before: int, read: dict[int, Found] | None = None

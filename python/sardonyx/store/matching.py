@@ -10,6 +10,7 @@ from sardonyx.broker import Broker, documents_at_once
 from sardonyx.errors import LimitError, SardonyxError
 from sardonyx.model import DeadLetter, Document, Notification
 from sardonyx.reports import PublishReport
+from sardonyx.store.join_advances import Advance
 from sardonyx.system.memory import release_memory
 
 _FEW = 32
@@ -39,6 +40,8 @@ class Matches:
     """Ids of joins' notifications whose `document_id` names an earlier document, even if a new one has it too."""
     postponed: int = 0
     """So many of the last documents are not matched yet, because the results of the others must be written first."""
+    advances: Sequence[Advance] = ()
+    """The advances that made these matches, before any of the documents."""
 
     @classmethod
     def of(cls, report: PublishReport) -> Matches:
@@ -94,9 +97,9 @@ class Matches:
         self.earlier |= other.earlier
         self.ids.update(other.ids)
         self.results.update(other.results)
-        if not (other.notifications or other.letters or other.derived):
+        if not (other.notifications or other.letters or other.derived or other.advances):
             return
-        for name in ("notifications", "letters", "derived"):
+        for name in ("notifications", "letters", "derived", "advances"):
             if more := getattr(other, name):
                 own = getattr(self, name)
                 setattr(self, name, own := own if isinstance(own, list) else list(own))

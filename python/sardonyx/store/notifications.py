@@ -24,30 +24,31 @@ from sardonyx.store.db.database import Database, has_extras
 MANY = 2000
 """Notifications in a batch; a document with more gets them in batches."""
 
-Row: TypeAlias = tuple[int | None, str, str, str | None, str | None]
-"""A notification to write, with the values of `COLUMNS`."""
+Row: TypeAlias = tuple[int | None, str, str, str | None, str | None] | tuple[None, str, str, str | None, str, str]
+"""A notification to write, with the values of `COLUMNS`, and perhaps its `details`."""
 
 COLUMNS = ("document", "document_id", "subscription_id", "result", "notification_id")
 # All notifications of a transaction in one statement: after each one, other threads may take the interpreter.
 _INSERT_NOTIFICATIONS = {
     "sqlite": """
-INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
+INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint{})
 SELECT
     json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]'), json_extract(value, '$[3]'),
     json_extract(value, '$[4]'), (
         SELECT s.endpoint FROM subscription AS s INDEXED BY subscription_delivered
         WHERE s.subscription_id = json_extract(value, '$[2]') AND s.endpoint IS NOT NULL
-    )
+    ){}
 FROM json_each(?)
 """,
     "postgresql": """
-INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
+INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint{})
 SELECT (value ->> 0)::bigint, value ->> 1, value ->> 2, value ->> 3, value ->> 4, (
     SELECT s.endpoint FROM subscription AS s WHERE s.subscription_id = value ->> 2 AND s.endpoint IS NOT NULL
-)
+){}
 FROM json_array_elements(%s::json) WITH ORDINALITY AS given (value, place) ORDER BY place
 """,
 }
+_DETAILS = {"sqlite": ", json_extract(value, '$[5]')", "postgresql": ", value ->> 5"}
 _INSERT_ONE = """
 INSERT INTO notification (document, document_id, subscription_id, result, notification_id, endpoint)
 VALUES (?, ?, ?, ?, ?, (
@@ -173,18 +174,25 @@ def release_unread(connection: sa.Connection, subscription_ids: Collection[str])
 
 def _insert(connection: sa.Connection, rows: Sequence[Row]) -> None:
     """Write rows, each for its subscription's current endpoint."""
-    if len(rows) == 1 and connection.dialect.name == "sqlite":
+    dialect = connection.dialect.name
+    if len(rows) == 1 and len(rows[0]) == len(COLUMNS) and dialect == "sqlite":
         engines.execute(connection, _INSERT_ONE, *rows[0], rows[0][2])
         return
+    details = (", details", _DETAILS[dialect]) if rows and max(map(len, rows)) > len(COLUMNS) else ("", "")
     for part in _parts(rows):
-        engines.execute(connection, _INSERT_NOTIFICATIONS[connection.dialect.name], json.dumps(part))
+        engines.execute(connection, _INSERT_NOTIFICATIONS[dialect].format(*details), json.dumps(part))
+
+
+def details_size(row: Row) -> int:
+    """The characters of a row's details."""
+    return len(row[5]) if len(row) == 6 else 0
 
 
 def _parts(rows: Sequence[Row]) -> Iterator[Sequence[object]]:
     """Rows of notifications, as many together as one statement may have."""
     start = size = 0
-    for end, (_, document_id, subscription_id, result, _) in enumerate(rows, 1):
-        size += len(document_id) + len(subscription_id) + len(result or "")
+    for end, row in enumerate(rows, 1):
+        size += len(row[1]) + len(row[2]) + len(row[3] or "") + details_size(row)
         if size > _TEXT_CHARACTERS:
             yield rows[start:end]
             start, size = end, 0

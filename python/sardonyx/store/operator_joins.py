@@ -11,11 +11,12 @@ from pathlib import Path
 
 from sardonyx.broker import Broker, _processors
 from sardonyx.model import Document
-from sardonyx.store import SavedIndex, Store
+from sardonyx.store import SavedIndex, Store, join_advances
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.join_snapshots import OPERATOR, Snapshot
 from sardonyx.store.join_state import AddJoins, JoinMemory
 from sardonyx.store.reading.history import last_document
+from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.system import durable
 from sardonyx.system.folders import numbered
@@ -24,6 +25,8 @@ __all__ = ["OperatorJoins"]
 
 _HEADER = b"Sardonyx join state "
 """Begins the first line of a file, which repeats the file's name. Files of release 0.2.0 and earlier lack that line."""
+_ADVANCE = b"Sardonyx advance "
+"""Begins a second line, which has the number of the last advance, if there has been one."""
 _log = logging.getLogger("sardonyx")
 
 
@@ -46,7 +49,7 @@ class OperatorJoins(JoinMemory):
         self._index, self._folder, self._name = index, folder, store.identity
         self._threads = index.broker.settings.threads or _processors()
         self._saved_version = index.joins_version
-        self._written: tuple[int, bytes] | None = None
+        self._written: tuple[int, int, bytes] | None = None
         """The digest of the snapshot in the database, if the state descends from it."""
         self._stand_in: Broker | None = None
         """Holds the joins during a rebuild: other threads must find all subscriptions in the real broker."""
@@ -84,9 +87,15 @@ class OperatorJoins(JoinMemory):
     def restore(self) -> None:
         """Bring the state to what it was after the last document of the store."""
         self._uncommitted.add(OPERATOR)
+        last_advance = join_advances.last(self._store)
         self.repair()
+        self._last_advance = last_advance
         if self.is_used and self._is_local:
             self.save()
+
+    def owners(self) -> list[str]:
+        """The operator, if there are joins."""
+        return [OPERATOR] if self.is_used else []
 
     def _broker_of(self, _owner: str) -> Broker | None:
         if self._stand_in is not None:
@@ -97,7 +106,7 @@ class OperatorJoins(JoinMemory):
         return None
 
     def _route(self, documents: Sequence[Document]) -> Mapping[str, Sequence[int]]:
-        return {OPERATOR: range(len(documents))}
+        return {OPERATOR: [at for at, each in enumerate(documents) if not _is_tenants_notice(each.stream)]}
 
     def _registrations(self, _owner: str) -> Sequence[Registration]:
         return Holdings(self._store).operators_joins()
@@ -122,11 +131,13 @@ class OperatorJoins(JoinMemory):
         self._written = None
         for number, path in self._files():
             try:
-                if number > last:
+                if number <= last and any(number <= snapshot.document for _, snapshot in stored):
+                    continue
+                if number > last or (own := _snapshot(number, path)).advance > join_advances.last(self._store):
                     # The store was restored from a backup.
                     path.unlink(missing_ok=True)
-                elif all(number > snapshot.document for _, snapshot in stored):
-                    yield f"the state file '{path}'", Snapshot(number, _content(path))
+                else:
+                    yield f"the state file '{path}'", own
             except (OSError, ValueError) as error:
                 _log.error("rebuilding the join state of the operator from stored documents: %s", error)
         for place, snapshot in stored:
@@ -144,23 +155,31 @@ class OperatorJoins(JoinMemory):
             return
         else:
             kept = self._folder / f"{self._name}-{snapshot.document}.state"
-            durable.write_bytes(kept, b"%s%s\n%s" % (_HEADER, kept.name.encode(), snapshot.content))
+            advance = b"%s%d\n" % (_ADVANCE, snapshot.advance) if snapshot.advance else b""
+            durable.write_bytes(kept, b"%s%s\n%s%s" % (_HEADER, kept.name.encode(), advance, snapshot.content))
         # Files with greater numbers are of a store that a backup replaced, or of documents that are deleted.
         for _, path in self._files():
             if path != kept:
                 path.unlink(missing_ok=True)
 
 
-def _content(path: Path) -> bytes:
+def _is_tenants_notice(stream: str | None) -> bool:
+    return bool(prefix := prefix_in(stream)) and stream == prefix + NOTICES
+
+
+def _snapshot(document: int, path: Path) -> Snapshot:
     """The state in a file. Raises `ValueError` if it was written for another store or after another document."""
     stored = path.read_bytes()
     if not stored.startswith(_HEADER):
-        return stored
+        return Snapshot(document, stored)
     line, _, content = stored.partition(b"\n")
     if (name := line.removeprefix(_HEADER)[:200].decode(errors="replace")) != path.name:
         raise ValueError(f"the state file '{path}' is a copy of {name!r}, which covers other documents")
-    return content
+    if not content.startswith(_ADVANCE):
+        return Snapshot(document, content)
+    line, _, content = content.partition(b"\n")
+    return Snapshot(document, content, int(line.removeprefix(_ADVANCE)))
 
 
-def _digest(snapshot: Snapshot) -> tuple[int, bytes]:
-    return snapshot.document, hashlib.sha256(snapshot.content).digest()
+def _digest(snapshot: Snapshot) -> tuple[int, int, bytes]:
+    return snapshot.document, snapshot.advance, hashlib.sha256(snapshot.content).digest()

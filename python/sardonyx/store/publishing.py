@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 import sqlalchemy as sa
 
 from sardonyx import errors
 from sardonyx.model import DeadLetter, Document, Notification
-from sardonyx.store import notifications, tables
+from sardonyx.store import join_advances, notifications, tables
 from sardonyx.store.contents import Allowance, share_results, write_derived
+from sardonyx.store.db.database import has_details
+from sardonyx.store.details import Details, plain_details
 from sardonyx.store.documents import quarantine, refusal, write_documents, write_letters
 from sardonyx.store.matching import Matcher, Matches, Select
 from sardonyx.store.notifications import Backlog, FanOut, Row
@@ -32,6 +34,7 @@ _UNREADABLE = {
 """Documents that nothing can be said about; joins refuse others, which filters have received."""
 
 _ByCause = dict[str | None, list[Notification]]
+_Timed = Mapping[str, Details | None]
 
 
 class PublishPolicy(NamedTuple):
@@ -51,6 +54,9 @@ class PublishPolicy(NamedTuple):
     """A larger document is refused before it is written, which would take several copies of it."""
     allowance: Allowance | None = None
     """Decides what is written for each owner, and shares results in place of `result_copies_bytes`."""
+    describe: Callable[[Sequence[Notification], list[DeadLetter]], Mapping[str, Details | None]] = plain_details
+    """By id, the details of those notifications that were made because time passed; None for one that is not to be
+    written. It may add dead letters."""
 
 
 class Transaction(NamedTuple):
@@ -85,6 +91,8 @@ class Transaction(NamedTuple):
             matches = match(new)
             count = len(new) - matches.postponed
             own = numbers if count == len(numbers) else {it.document_id: numbers[it.document_id] for it in new[:count]}
+            if matches.advances:
+                join_advances.write(self.connection, matches.advances, numbers[new[0].document_id])
             self._record(new[:count], own, matches, published, refused)
             if not (new := new[count:]):
                 break
@@ -92,6 +100,12 @@ class Transaction(NamedTuple):
         if len(published) == len(run):
             return list(published.values())
         return [published.get(each.document_id) or self._not_new(each, refused, duplicates) for each in run]
+
+    def advance(self, matches: Matches) -> None:
+        """Write what deadlines have fired without a document, and log the advances."""
+        if matches.advances:
+            join_advances.write(self.connection, matches.advances, None)
+        self._record([], {}, matches, {}, {})
 
     def _record(
         self, new: Sequence[Document], numbers: dict[str, int], matches: Matches, published: dict[str, Published],
@@ -112,7 +126,8 @@ class Transaction(NamedTuple):
         if letters:
             for letter in letters:
                 undecided.setdefault(letter.document_id or "", []).append(letter)
-            write_letters(connection, [(numbers.get(name), each) for name, own in undecided.items() for each in own])
+            numbered = [(numbers.get(name), each) for name, own in undecided.items() for each in own]
+            write_letters(connection, numbered, with_ids=True)
         let_wait(connection, numbers.values(), self.version, backlog.shortest_delay)
         for document in new:
             name = document.document_id
@@ -159,9 +174,11 @@ class Transaction(NamedTuple):
     ) -> dict[str, tuple[str, ...]]:  # fmt: skip
         """Write the notifications in the order of their documents; returns the recipients of each.
 
-        Those that the allowance refuses are added to `letters`.
+        Those that time or a derived document has caused come last. Those that the allowance refuses are added to
+        `letters`.
         """
-        caused = _by_cause(found.notifications, numbers) if found.notifications else {}
+        timed = self.policy.describe(found.notifications, letters) if found.notifications else {}
+        caused = _by_cause(found.notifications, numbers, timed) if found.notifications else {}
         select, notified = self.policy.select, {}
         rows: list[Row] = []
         fan_outs: list[FanOut] = []
@@ -183,13 +200,26 @@ class Transaction(NamedTuple):
             if ids:
                 fan_outs.append(FanOut(number, name, ids))
         if None in caused:
-            own = self._admitted(None, _rows(caused[None], numbers, found.earlier), letters)
+            own = self._admitted(None, self._other_rows(caused[None], numbers, found.earlier, timed), letters)
             _add(own, rows, fan_outs)
             told = {row[1] for row in own}
-            self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers)
+            self._keep_derived([each for each in found.derived if each.document_id in told], caused, numbers, timed)
         if rows or fan_outs:
             notifications.append(self.connection, backlog, rows, fan_outs)
         return notified
+
+    def _other_rows(
+        self, found: Sequence[Notification], numbers: Mapping[str, int], earlier: Collection[str], timed: _Timed
+    ) -> list[Row]:
+        """Rows with details refer to no document: retention might delete an old one before they are delivered."""
+        rows = _rows(found, numbers, earlier)
+        if timed:
+            is_kept = has_details(self.connection)
+            for at, each in enumerate(found):
+                if (details := timed.get(name := each.notification_id)) is not None:
+                    row = (None, each.document_id, each.subscription_id, each.result, name)
+                    rows[at] = (*row, details.json()) if is_kept else row
+        return rows
 
     def _admitted(self, stream: str | None, rows: list[Row], letters: list[DeadLetter]) -> list[Row]:
         if self.policy.allowance is None:
@@ -198,20 +228,25 @@ class Transaction(NamedTuple):
         letters += refused
         return rows
 
-    def _keep_derived(self, derived: Sequence[Document], caused: _ByCause, numbers: Mapping[str, int]) -> None:
-        if numbers:
-            made_by = {each.notification_id: numbers[name] for name in numbers for each in caused.get(name, ())}
-            last = max(numbers.values())  # stands in where a derived document led to another
-            origins = {each.document_id: made_by.get(each.document_id, last) for each in caused[None]}
-            write_derived(self.connection, [each for each in derived if each.document_id in origins], origins)
+    def _keep_derived(
+        self, derived: Sequence[Document], caused: _ByCause, numbers: Mapping[str, int], timed: _Timed
+    ) -> None:
+        made_by: dict[str, int | None] = dict.fromkeys(timed)
+        made_by |= {each.notification_id: numbers[name] for name in numbers for each in caused.get(name, ())}
+        last = max(numbers.values(), default=None)  # stands in where a derived document led to another
+        write_derived(self.connection, derived, {it.document_id: made_by.get(it.document_id, last) for it in derived})
 
 
-def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int]) -> _ByCause:
-    """Notifications by the new document that caused them; under None those of derived documents."""
+def _by_cause(found: Sequence[Notification], numbers: Mapping[str, int], timed: _Timed) -> _ByCause:
+    """Notifications by the new document that caused them; under None those of time and of derived documents."""
     caused: _ByCause = {}
     for each in found:
         name: str | None = each.document_id
-        if name not in numbers:
+        if each.notification_id in timed:
+            if timed[each.notification_id] is None:
+                continue
+            name = None
+        elif name not in numbers:
             # The last block of a join may have found an earlier document.
             name = max((own for own in each.documents if own in numbers), key=numbers.__getitem__, default=None)
         caused.setdefault(name, []).append(each)

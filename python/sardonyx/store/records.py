@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import date, datetime, timedelta
 
 from sardonyx.model import DeadLetter, Subscription
+from sardonyx.store.details import Details
 from sardonyx.store.subscriptions import Delivery
 from sardonyx.subscriptions.unreadable import CUT_SHORT, Unreadable
 
@@ -181,6 +182,8 @@ class StoredNotification:
     """When it was made."""
     payload: bytes | None = None
     """The document's bytes, if they were asked for."""
+    details: Details | None = None
+    """What happened, if the notification was made because time passed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -322,6 +325,10 @@ class Backtest:
     """The values that the draft could not read, such as `1,5` where it compares a number."""
     unsearched: int = 0
     """In how many documents the search for unreadable values reached its limit."""
+    notifications: int | None = None
+    """For a join, how many notifications it would have made; one document may lead to several."""
+    open_deadlines: int | None = None
+    """For a join over time, how many deadlines were still open at the largest timestamp."""
 
     @property
     def faults(self) -> list[str]:
@@ -335,6 +342,9 @@ class Backtest:
     def caveats(self) -> list[str]:
         """Why the result may be incomplete, for messages."""
         found = [f"it could not be evaluated on {self.undecided:,} of them"] if self.undecided else []
+        if self.open_deadlines:
+            count = "1 deadline was" if self.open_deadlines == 1 else f"{self.open_deadlines:,} deadlines were"
+            found.append(f"{count} still open after the last document")
         return [*found, f"the backtest was cut short by {self.cut_short}"] if self.cut_short else found
 
 

@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Protocol
 
 import sqlalchemy as sa
@@ -26,7 +26,7 @@ from sardonyx.store import tables
 from sardonyx.store.changes import Changes, first_with_area, load, read_changes
 from sardonyx.store.contents import as_notifications
 from sardonyx.store.db.catalog import Catalog
-from sardonyx.store.db.database import Database, may_drain, version_of
+from sardonyx.store.db.database import Database, has_details, may_drain, version_of
 from sardonyx.store.documents import arrived, key, refusal, runs, stored
 from sardonyx.store.matching import Matches
 from sardonyx.store.publishing import PublishPolicy, Transaction
@@ -228,6 +228,21 @@ class Store(Database):
         letters.sort(key=lambda letter: letter.kind != "invalid_field")
         return PublishReport(tuple(notifications), tuple(letters), len(given), repetitions)
 
+    def advance(self, time: datetime, broker: Broker) -> PublishReport:
+        """Call `Broker.advance`, and write the notifications and dead letters in one transaction.
+
+        As in `publish`, the join state is in the broker, and is not rolled back if writing fails. Do not call it for
+        the store of a running service, which lets time pass itself.
+        """
+        version = self.version
+        matches = Matches.of(report := broker.advance(time))
+        if matches.notifications or matches.letters:
+            if with_lookups := self._lookup_matcher(broker.settings, version):
+                with_lookups.add_to(matches, [], broker.notification_ids)
+            with self.writing(publishes=True) as connection:
+                Transaction(connection, PublishPolicy(), version).advance(matches)
+        return PublishReport(tuple(matches.notifications), tuple(matches.letters), 0, derived=report.derived)
+
     def _lookup_matcher(self, settings: BrokerSettings | None, version: int) -> StoredLookups:
         found = self._with_lookups
         if found is None or settings not in (None, found.broker.settings):
@@ -266,7 +281,7 @@ class Store(Database):
         )
         asked = sa.select(columns.number, *fields).where(columns.number > after).order_by(columns.number).limit(limit)
         with self.reading() as connection:
-            rows = connection.execute(asked).all()
+            rows = connection.execute(asked.add_columns(columns.details) if has_details(connection) else asked).all()
             found = as_notifications(connection, self.notification_ids, rows)
         return [(row.number, each) for row, each in zip(rows, found, strict=True)]
 

@@ -36,10 +36,13 @@ __all__ = [
     "endpoint",
     "former_subscription",
     "held_notification",
+    "join_advance",
+    "join_clock",
     "join_snapshot",
     "metadata",
     "notification",
     "notification_batch",
+    "outage",
     "shared_result",
     "source",
     "source_item",
@@ -47,6 +50,7 @@ __all__ = [
     "subscription",
     "tenant",
     "unregistered",
+    "uptime",
     "waiting_document",
 ]
 
@@ -214,6 +218,7 @@ notification = Table(
     Column("result", Text),
     Column("notified_at", MOMENT, nullable=False, server_default=_NOW),
     Column("endpoint", Text),
+    Column("details", Text),
     UniqueConstraint("document", "notification_id"),
     Index(None, "subscription_id", "number"),
     sqlite_autoincrement=True,
@@ -224,6 +229,8 @@ notification = Table(
 of its last block in an earlier call of `Store.publish`. `notification_id` is null where it
 follows from the two other ids (`sardonyx.notification_ids`). `endpoint` is where the subscription's notifications went
 when this one was made. `result` is null for filters, and where it is in `shared_result`.
+`details` is a JSON object for a notification that was made because time passed, such as an absence. Its `document`
+is null, so that it is kept even if its document is already old.
 
 In PostgreSQL a transaction may commit after one with greater numbers: use `sardonyx.relational.listen` there.
 """
@@ -342,11 +349,15 @@ derived_document = Table(
     "sardonyx_derived_document",
     metadata,
     Column("document_id", Text, primary_key=True),
-    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), nullable=False, index=True),
+    Column("document", NUMBER, ForeignKey("document.number", ondelete="CASCADE"), index=True),
     Column("stream", Text, nullable=False),
     Column("payload", LargeBinary, nullable=False),
+    Column("made_at", MOMENT),
 )
-"""Documents that a join published and somebody was notified of; they are deleted with the `document` that led there."""
+"""Documents that a join published and somebody was notified of; they are deleted with the `document` that led there.
+
+Those that were published because time passed have `made_at` instead, and are kept as long as their notifications.
+"""
 
 endpoint = Table(
     "endpoint",
@@ -496,5 +507,48 @@ join_snapshot = Table(
     Column("part", Integer, primary_key=True, autoincrement=False),
     Column("document", NUMBER, nullable=False),
     Column("content", LargeBinary, nullable=False),
+    Column("advance", NUMBER),
 )
-"""The state of a tenant's joins after the document of a number, in parts. The operator is the empty tenant."""
+"""The state of a tenant's joins after a `document` and an `advance`, in parts. The operator is the empty tenant."""
+
+join_advance = Table(
+    "sardonyx_join_advance",
+    metadata,
+    Column("number", NUMBER, primary_key=True, autoincrement=False),
+    Column("tenant", Text, nullable=False),
+    *(Column(name, NUMBER, nullable=False) for name in ("document", "time_us", "most", "calls")),
+    Column("held", Text, nullable=False),
+    Column("advanced_at", MOMENT, nullable=False),
+)
+"""After a `document`, the deadlines of a tenant's joins that were due before `time_us` have fired.
+
+That took so many `calls`, each of which ended after about `most` notifications. It left out the readers of the streams
+in `held`, a JSON list.
+"""
+
+join_clock = Table(
+    "sardonyx_join_clock",
+    metadata,
+    Column("tenant", Text, primary_key=True),
+    *(Column(name, NUMBER, nullable=False) for name in ("clock_us", "since_us")),
+)
+"""The largest timestamp of a tenant's joins, and the service's uptime when they reached it."""
+
+uptime = Table(
+    "sardonyx_uptime",
+    metadata,
+    Column("total_us", NUMBER, primary_key=True, autoincrement=False),
+    Column("running_at", MOMENT, nullable=False),
+)
+"""At most one row: for how long services had run with joins over time, at the last heartbeat."""
+
+outage = Table(
+    "sardonyx_outage",
+    metadata,
+    *(Column(name, Text, primary_key=True) for name in ("source", "stream")),
+    Column("place", Integer, primary_key=True, autoincrement=False),
+    Column("cause", Text, nullable=False),
+    Column("since", MOMENT, nullable=False),
+    Column("until", MOMENT),
+)
+"""When a source was not read, in the order of `place`. The empty `source` is the service itself."""

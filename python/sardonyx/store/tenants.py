@@ -207,7 +207,8 @@ def delete_history(database: Database, scope: Scope) -> None:
             connection.execute(sa.delete(table).where(scope.owns(table.c.subscription_id)))
         # A log that ends before a reader's cursor would pass for a restored one.
         is_last = (_notification.number == last) & scope.owns(_notification.subscription_id)
-        blank = dict.fromkeys(("document", "result", "endpoint")) | {"subscription_id": "", "document_id": ""}
+        blank = dict.fromkeys(("document", "result", "endpoint", "details"))
+        blank |= {"subscription_id": "", "document_id": ""}
         connection.execute(sa.update(tables.notification).where(is_last).values(blank))
     for table, is_owned in _history(scope):
         some = sa.select(table.c.number).where(is_owned).limit(_AT_A_TIME).correlate(None)
@@ -231,6 +232,6 @@ def _history(scope: Scope) -> Iterator[tuple[sa.Table, sa.ColumnElement[bool]]]:
 def delete(database: Database, tenant_id: str) -> None:
     """Delete the row of a tenant that holds nothing any more."""
     with database.writing() as connection:
-        connection.execute(sa.delete(tables.join_snapshot).filter_by(tenant=tenant_id))
-        connection.execute(sa.delete(tables.api_key).filter_by(tenant=tenant_id))
+        for table in (tables.join_snapshot, tables.join_clock, tables.api_key):
+            connection.execute(sa.delete(table).filter_by(tenant=tenant_id))
         connection.execute(sa.delete(tables.tenant).filter_by(tenant_id=tenant_id))

@@ -45,12 +45,13 @@ def furnish(site):
     victim.subscribe(f"{SECRET}-made", f"<{SECRET}>{{/*}}</{SECRET}>", stream="shop", language="xquery")
     victim.subscribe(f"{SECRET}-fails", "<a>{xs:integer(/order/sku)}</a>", stream="shop", language="xquery")
     victim.subscribe(f"{SECRET}-join", f"SELECT <{SECRET}/> FROM {JOIN} PUBLISH pairs", stream="shop", language="xscl")
+    victim.subscribe(f"{SECRET}-absent", JOIN.replace("FOLLOWED", "NOT FOLLOWED"), stream=private, language="xscl")
     victim.subscribe(f"{SECRET}-pairs", "/*", stream="pairs")
     victim.subscribe(f"{SECRET}-suspended", "/*", stream="shop")
     victim.ok("POST", "/v1/feeds", {"subscription_id": "mine"})
     operator.subscribe(f"{SECRET}-operator", "/*")
     operator.ok("PUT", f"/v1/endpoints/{SECRET}-operator", {"url": HOOK + SECRET})
-    operator.publish(private, f"{SECRET}-1", f"<{SECRET}/>")
+    operator.publish(private, f"{SECRET}-1", f"<{SECRET}><order><sku>K</sku></order></{SECRET}>")
     victim.publish("shop", "o1", "<order><sku>K</sku></order>")
     victim.publish("shop", "s1", "<ship><sku>K</sku></ship>")
     assert victim.ask("PUT", f"/v1/streams/shop/documents/{SECRET}-broken", f"<{SECRET}").status_code == 422
@@ -92,6 +93,7 @@ def variants():
         yield {"stream": stream, "query": "/*", "draft": {"query": "/*", "stream": stream}, "do": "save"}
         yield {"query": "/*", "endpoint": name, "url": HOOK, "owner": name, "endpoint_id": name}
         yield {"draft": {"query": "/*"}, "document": at + 1, "do": "discard", "kind": "dynamic_error"}
+        yield {"draft": {"query": JOIN, "language": "xscl"}, "payload": "<a/>", "others": [{"document": at + 1}]}
     yield {"search": SECRET[:-1], "q": SECRET[:-1], "after": 0, "matched": True}
     yield {"name": "other", "scopes": ["admin"], "tenant": VICTIM, "follow": True, "suspended": True, "after": 0}
 

@@ -61,6 +61,7 @@ _ROUTES = {
         GET /v1/subscriptions
         GET /v1/subscriptions.jsonl
         GET /v1/subscriptions/{subscription_id:text}
+        GET /v1/deadlines
         POST /v1/explain
         POST /v1/backtest
         GET /v1/notifications

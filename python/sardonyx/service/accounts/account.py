@@ -24,17 +24,19 @@ from sardonyx.errors import (
     from_core,
 )
 from sardonyx.explanation import Explanation
-from sardonyx.model import DeadLetter, Document, Subscription
+from sardonyx.model import DeadLetter, Document, Subscription, from_microseconds
 from sardonyx.profiles import Profile
 from sardonyx.reports import RegisterReport
-from sardonyx.service.accounts import backtesting, retries
+from sardonyx.service.accounts import backtesting, join_backtests, retries
 from sardonyx.service.accounts.imports import with_options
 from sardonyx.service.areas.geometry import read_area
 from sardonyx.service.contracts.messages import REPLAYS, Message
+from sardonyx.service.publishing.deadlines import largest_timestamp
 from sardonyx.service.publishing.identity import content_id
 from sardonyx.service.publishing.recipients import DraftRecipient
 from sardonyx.service.publishing.references import UNSTORED, References
 from sardonyx.service.publishing.registration_warnings import area_warning, deferred_warnings, stream_warning
+from sardonyx.service.publishing.timekeeper import OpenDeadlines
 from sardonyx.service.quotas import exceeded
 from sardonyx.service.settings import StreamSettings
 from sardonyx.service.tenants import admission
@@ -369,6 +371,7 @@ class Account(Queries):
                 f"the documents have {size:,} bytes, more than document_bytes = {limit:,}: give fewer"
             )
         document, *further = map(self._to_explain, (document, *others))
+        is_registered = isinstance(subscription, str)
         unindexed = self.unindexed_reasons(subscription) if isinstance(subscription, str) else []
         if isinstance(subscription, str):
             known = self.subscription(subscription)
@@ -379,11 +382,13 @@ class Account(Queries):
         subscription = self.complete(subscription)
         if (refusal := self.explanation_refusal(subscription)) is not None:
             raise refusal
-        if further and subscription.language != "xscl":
+        if subscription.language == "xscl":
+            return self._explain_join(subscription, [document, *further], is_registered)
+        if further:
             raise InvalidFieldError("only a join takes several documents: leave out `others`")
         with self.metered():
-            budget = self.owner.budget(max(len(each.payload or b"") for each in (document, *further)))
-            said = backtesting.alone(self, subscription, budget).explain(document, *further)
+            budget = self.owner.budget(len(document.payload or b""))
+            said = backtesting.alone(self, subscription, budget).explain(document)
             said = replace(said, hints=(*said.hints, *unindexed)) if unindexed else said
             return backtesting.with_recipient(said, self.recipient(subscription, area, by_log), document, number)
 
@@ -399,6 +404,32 @@ class Account(Queries):
         if stored is None:
             raise DocumentError(f"there is no document number {document}")
         return Document(stored.document_id, stored.payload, stored.stream, stored.timestamp, arrival=stored.received_at)
+
+    def _explain_join(self, join: Subscription, documents: Sequence[Document], is_registered: bool) -> Explanation:
+        """A registered join over time is explained by the broker that has its state, which knows what is pending."""
+        name = self.scope.stored(join.subscription_id)
+        running = self._publishing.deadlines.find(name) if is_registered else None
+        with self.metered():
+            dated = [each if each.timestamp else replace(each, timestamp=self._timestamp(each)) for each in documents]
+            if running is not None:
+                return replace(running[1].explain(name, *dated), subscription_id=join.subscription_id)
+            budget = self.owner.budget(max(len(each.payload or b"") for each in documents))
+            return backtesting.alone(self, join, budget).explain(*dated)
+
+    def _timestamp(self, document: Document) -> datetime | None:
+        """The time that a document states, where the settings say how to find it; otherwise its arrival."""
+        if document.stream not in (self.settings.broker.joins.timestamps or {}):
+            return document.arrival
+        time_us = largest_timestamp(self.owner.budget(len(document.payload or b"")), [document])
+        return None if time_us is None else from_microseconds(time_us)
+
+    def deadlines(self) -> OpenDeadlines:
+        """The open deadlines of its joins, and the outages for which they wait; for the operator, those of all."""
+        return self._publishing.timekeeper.state_of(self.scope.prefix)
+
+    def pending(self, subscription_id: str, limit: int = 20) -> OpenDeadlines | None:
+        """The open deadlines of a subscription, with the first ones; None unless it is a running join over time."""
+        return self._publishing.timekeeper.state_of_subscription(self.scope.stored(subscription_id), limit)
 
     def explanation_refusal(self, subscription: Subscription) -> QuotaError | None:
         """Why a tenant may not have a subscription explained, if it may not."""
@@ -417,12 +448,16 @@ class Account(Queries):
     ) -> Backtest:
         """Which of the newest stored documents a draft would have matched, within `settings.limits`.
 
-        With `payloads` the matches in the result have their bytes. Raises `SubscriptionError`.
+        A join gets them in their order, and matches the document of each notification. With `payloads` the matches in
+        the result have their bytes. Raises `SubscriptionError`.
         """
         draft = self.complete(draft)
         with self.metered():
             select = self.recipient(draft, area).select
-            found = backtesting.backtest(self, self.settings.limits, draft, documents, select)
+            if draft.language == "xscl":
+                found = join_backtests.backtest(self, self.settings.limits, draft, documents, select if area else None)
+            else:
+                found = backtesting.backtest(self, self.settings.limits, draft, documents, select)
         if payloads:
             return replace(found, documents=tuple(self.document(each.number) or each for each in found.documents))
         return found

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
 from datetime import date
 from itertools import islice
@@ -29,7 +29,18 @@ from sardonyx.store.records import Backtest
 from sardonyx.store.reference_data.alone import Alone
 from sardonyx.subscriptions.unreadable import UnreadableTally
 
-__all__ = ["alone", "backtest", "cautions", "misplaced", "over_budget", "warnings", "with_recipient"]
+__all__ = [
+    "SHOWN",
+    "Select",
+    "alone",
+    "backtest",
+    "cautions",
+    "holding",
+    "misplaced",
+    "over_budget",
+    "warnings",
+    "with_recipient",
+]
 
 Select = Callable[[Document, Sequence[str]], Sequence[str]]
 """Given a document, whose id is its number, and the subscriptions that it satisfies, names those to notify."""
@@ -39,13 +50,19 @@ _LARGE_DOCUMENT = threading.Lock()
 _LARGE_BYTES = 1024 * 1024
 _BATCH_DOCUMENTS = 256
 """Of a draft with look-ups, so many documents share a query."""
-_SHOWN = 100
+SHOWN = 100
+"""Matching documents in the result."""
 _TRIED_FOR_WARNING = 1000
 _TRIED_FOR_COST = 20
 
 
 def _all(_document: Document, subscription_ids: Sequence[str]) -> Sequence[str]:
     return subscription_ids
+
+
+def holding(size: int) -> AbstractContextManager[object]:
+    """A block that loads stored documents of this size. Blocks with large ones take turns."""
+    return _LARGE_DOCUMENT if size > _LARGE_BYTES else nullcontext()
 
 
 def alone(queries: Queries, draft: Subscription, settings: BrokerSettings | None = None) -> Alone:
@@ -73,7 +90,7 @@ def backtest(
 ) -> Backtest:
     """Which of the newest stored documents a draft would have matched; of its stream only, if it has one.
 
-    `select` applies areas and references. A join is tried with each document alone, so it matches none.
+    `select` applies areas and references. Joins have `join_backtests`.
     It stops at one of the `limits`, or after a match if `is_enough()`. Raises `SubscriptionError`.
     """
     tested = alone(queries, draft)
@@ -91,7 +108,7 @@ def backtest(
         if tried and (is_too_large or time.thread_time() > deadline):
             cut_short = "limits.backtest_bytes" if is_too_large else "limits.backtest_seconds"
             break
-        with _LARGE_DOCUMENT if rows[-1].size > _LARGE_BYTES else nullcontext():
+        with holding(rows[-1].size):
             answers, error = _matches(queries, tested, rows, select, unreadable)
         reason = reason or error
         for row, found in zip(rows, answers, strict=True):
@@ -102,7 +119,7 @@ def backtest(
                 matched.append(row.number)
         if any(answers) and is_enough():
             break
-    shown = queries.documents(numbers=matched[:_SHOWN], limit=_SHOWN)
+    shown = queries.documents(numbers=matched[:SHOWN], limit=SHOWN)
     faults = (undecided, reason, unreadable.found, unreadable.cut_short)
     return Backtest(tried, len(matched), tuple(shown), per_day, since, cut_short, *faults)
 

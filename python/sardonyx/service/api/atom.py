@@ -9,6 +9,7 @@ from urllib.parse import quote
 from xml.etree.ElementTree import Element, SubElement, tostring
 
 from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
+from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import summary
 from sardonyx.store.records import StoredNotification
 
@@ -64,7 +65,7 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
     written = []
     for each in notifications:
         facts = account.stages.facts.facts_of(account.tenant_id, each)
-        title, link = facts.title or each.document_id, (facts.link or "").strip()
+        title, link = timed.heading(each.details, facts.title or each.document_id), (facts.link or "").strip()
         if link.lower().startswith(("http://", "https://")):
             link = quote(link, safe=_IN_URLS)
         else:
@@ -73,7 +74,8 @@ def entries(account: Account, notifications: Sequence[StoredNotification], base:
         _add(entry, id=f"urn:sardonyx:{each.notification_id}", title=title, updated=each.notified_at.isoformat())
         SubElement(entry, "link", href=link)
         derived = (each.payload or b"").decode(errors="replace")
-        _add(entry, summary=each.result or summary(facts) or derived or title)
+        text = each.result or summary(facts) or derived or title
+        _add(entry, summary="\n".join((*timed.lines(each.details), text)))
         written.append(_written(entry))
     return written
 

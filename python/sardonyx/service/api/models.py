@@ -10,6 +10,8 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, NonNegativeF
 
 from sardonyx.errors import InvalidFieldError
 from sardonyx.model import Subscription, parse_time
+from sardonyx.service.delivery.timed import outage_fields
+from sardonyx.service.publishing.timekeeper import OpenDeadlines
 from sardonyx.store import Delivery
 from sardonyx.store.records import StoredSubscription
 
@@ -172,8 +174,48 @@ class DocumentState(Model):
     notifications: Number = Field(description="How many subscriptions it matched.")
 
 
-class NotificationState(Model):
-    """A notification, as endpoints and event streams receive it."""
+class OutageState(Model):
+    """A time in which documents may not have reached the service."""
+
+    cause: Literal["down", "failing", "backlog"] = Field(description="`down` for the service, else the source's state.")
+    since: datetime = Field(description="The last time before it at which all was well.")
+    until: datetime | None = Field(description="The first such time after it; null while it lasts.")
+    source: str | None = Field(description="The name of the source; null for tenants, and for the service itself.")
+    stream: str | None = Field(description="The stream of the source; null if it may concern every stream.")
+    message: str = Field(description="The same as a sentence.")
+
+
+class PendingState(Model):
+    """An open deadline."""
+
+    documents: list[str] = Field(description="The ids of the documents that opened it.")
+    due: datetime = Field(description="When it is due, in the time of the documents.")
+
+
+class DeadlinesState(Model):
+    """What waits for time to pass."""
+
+    open: Number = Field(description="How many deadlines are open.")
+    next_due: datetime | None = Field(description="When the first is due, in the time of the documents.")
+    held: list[OutageState] = Field(description="The outages for which deadlines wait now.")
+    pending: list[PendingState] = Field(description="For one subscription, its first 20 deadlines.")
+
+    @classmethod
+    def of(cls, state: OpenDeadlines) -> Self:
+        """The state of an account or a subscription."""
+        held = [OutageState(**outage_fields(each)) for each in state.held]
+        pending = [PendingState(documents=list(each.documents), due=each.due) for each in state.pending]
+        return cls(open=state.open, next_due=state.next_due, held=held, pending=pending)
+
+
+class TimedSubscriptionState(SubscriptionState):
+    """A join with `NEXT`, `NOT FOLLOWED BY` or `GROUP`, as it is registered."""
+
+    deadlines: DeadlinesState = Field(description="What is pending.")
+
+
+class StoryNotificationState(Model):
+    """A notification that a document has caused."""
 
     number: Number = Field(description="Its position in the log, and the cursor for `after`.")
     notification_id: str = Field(description="Its unique id, which stays the same on redelivery.")
@@ -185,6 +227,20 @@ class NotificationState(Model):
     result: str | None = Field(default=None, description="The result of a transformation or join, as XML.")
     payload: str | None = Field(
         default=None, description="The document, if it is in UTF-8 and has at most 20,000 bytes."
+    )
+
+
+class NotificationState(StoryNotificationState):
+    """A notification, as endpoints and event streams receive it. The fields from `kind` on are for joins over time."""
+
+    kind: Literal["match", "absence", "total"] = Field(default="match", description="What happened.")
+    due: datetime | None = Field(default=None, description="The deadline of an absence, or the time of a total.")
+    summary: str | None = Field(default=None, description="What happened, as one line for people.")
+    window_seconds: float | None = Field(default=None, description="The window, unless it is `INF`.")
+    key: dict[str, str] | None = Field(default=None, description="The key of a total without `SELECT`, by variable.")
+    total: str | None = Field(default=None, description="That total, as an exact decimal.")
+    outages: list[OutageState] = Field(
+        default=[], description="The newest three outages in the window of an absence, which may therefore be false."
     )
 
 
@@ -223,7 +279,7 @@ class StoryState(Model):
     """What happened to a document."""
 
     document: DocumentState = Field(description="The document.")
-    notifications: list[NotificationState] = Field(description="Who was notified; at most 1,000.")
+    notifications: list[StoryNotificationState] = Field(description="Who was notified; at most 1,000.")
     attempts: list[AttemptState] = Field(description="Their delivery attempts.")
     delivered_up_to: dict[str, Number] = Field(description="For each endpoint the last delivered notification.")
     dead_letters: list[LetterState] = Field(description="What went wrong.")
@@ -405,6 +461,10 @@ class BacktestState(Model):
     unreadable: list[UnreadableState] = Field(default=[], description="Values that the draft could not read, if any.")
     unsearched: Number = Field(
         default=0, description="Documents in which the search for unreadable values reached its limit, if any."
+    )
+    notifications: Number | None = Field(default=None, description="For a join, how many it would have made.")
+    open_deadlines: Number | None = Field(
+        default=None, description="For a join over time, the deadlines that are open at the largest timestamp."
     )
 
 

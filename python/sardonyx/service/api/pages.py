@@ -12,7 +12,7 @@ from pydantic_core import to_json
 
 from sardonyx.service.access.responses import Part, respond
 from sardonyx.service.accounts.account import Account
-from sardonyx.service.api.models import NotificationState, StoryState
+from sardonyx.service.api.models import StoryNotificationState, StoryState
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.problems import Problem
 from sardonyx.service.tenants.buffers import in_parts
@@ -37,6 +37,10 @@ def array_part(page: Page, write: Callable[[StoredNotification], bytes], opening
     return texts(), not page.next_bytes
 
 
+def _in_story(notification: StoredNotification) -> bytes:
+    return to_json(StoryNotificationState(**as_fields(notification)))
+
+
 async def story_response(account: Account, number: int) -> Response:
     """The `StoryState` of a document. Raises `Problem` (404)."""
     found = await asyncio.to_thread(account.story, number, results=False)
@@ -54,7 +58,7 @@ async def story_response(account: Account, number: int) -> Response:
         opening = head
         async with aclosing(in_parts(account.buffer, read, count)) as pages:
             async for page in pages:
-                yield array_part(page, lambda each: to_json(NotificationState(**as_fields(each))), opening, b"]}")
+                yield array_part(page, _in_story, opening, b"]}")
                 opening = b","
 
     return await respond(parts(), "application/json")

@@ -9,7 +9,14 @@ from fastapi import APIRouter, Path, Query, Request, Response
 from sardonyx.service.access.responses import json_list
 from sardonyx.service.access.rules import Caller
 from sardonyx.service.api import bulk
-from sardonyx.service.api.models import Number, RegisteredState, SubscriptionFields, SubscriptionState
+from sardonyx.service.api.models import (
+    DeadlinesState,
+    Number,
+    RegisteredState,
+    SubscriptionFields,
+    SubscriptionState,
+    TimedSubscriptionState,
+)
 from sardonyx.service.problems import Problem, documented
 
 __all__ = ["router"]
@@ -39,13 +46,23 @@ def router() -> APIRouter:
         response.status_code = 201 if made.is_new else 200
         return {"subscription_id": made.subscription_id, "version": made.version, "warnings": made.warnings}
 
-    @routes.get("/subscriptions/{subscription_id:text}", response_model=SubscriptionState, responses=documented(404))
+    @routes.get(
+        "/subscriptions/{subscription_id:text}",
+        response_model=TimedSubscriptionState | SubscriptionState,
+        responses=documented(404),
+    )
     def read(account: Caller, subscription_id: Name) -> Any:
-        """A subscription."""
+        """A subscription; for a join over time, also what is pending."""
         found = account.subscription(subscription_id)
         if found is None:
             raise Problem(404, "unknown_subscription", f"there is no subscription {subscription_id!r}")
-        return SubscriptionState.of(found)
+        state, pending = SubscriptionState.of(found), account.pending(subscription_id)
+        return state if pending is None else TimedSubscriptionState(**dict(state), deadlines=DeadlinesState.of(pending))
+
+    @routes.get("/deadlines", response_model=DeadlinesState, responses=documented())
+    def deadlines(account: Caller) -> Any:
+        """How many deadlines of joins are open, and the outages for which they wait."""
+        return DeadlinesState.of(account.deadlines())
 
     @routes.delete(
         "/subscriptions/{subscription_id:text}", status_code=204, response_class=Response, responses=documented(404)

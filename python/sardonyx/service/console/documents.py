@@ -71,6 +71,7 @@ def router(service: Service, pages: Pages) -> APIRouter:
             documents=newest(account, 8),
             endpoints=account.endpoints(only_unhealthy=True, limit=5),
             suspended=account.subscriptions(only_suspended=True, limit=6),
+            deadlines=account.deadlines(),
             delivery=account.delivery_totals(),
             unrecognised={} if account.tenant_id else account.stages.remarks.unrecognised,
             streams=account.streams,

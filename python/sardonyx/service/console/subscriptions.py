@@ -13,12 +13,15 @@ from sardonyx.service.accounts.account import Account
 from sardonyx.service.accounts.backtesting import alone, cautions
 from sardonyx.service.api.keys import make_feed_url
 from sardonyx.service.areas.geometry import read_area
+from sardonyx.service.console import joins
 from sardonyx.service.console.drawing import drawn
 from sardonyx.service.console.hints import ignored_area, why_none
 from sardonyx.service.console.rendering import Pages, place, route_class
 from sardonyx.service.console.summary import streams
+from sardonyx.service.delivery import timed
 from sardonyx.service.service import Service
 from sardonyx.service.tenants.throttle import ThrottledError
+from sardonyx.store.details import Details
 from sardonyx.store.reading.matches import Matches, matches_of
 from sardonyx.store.records import Backtest, StoredSubscription
 
@@ -46,7 +49,7 @@ def _is_silent(known: StoredSubscription, matches: Matches) -> bool:
 
 def _backtest(account: Account, known: StoredSubscription) -> tuple[Backtest | None, str | None]:
     """A backtest with its hint. The page must open without, so that a costly subscription can be removed."""
-    if known.subscription.language == "xscl" or known.suspended_at is not None:
+    if known.suspended_at is not None:
         return None, None
     try:
         backtest = account.backtest(known.subscription, area=known.area, payloads=False)
@@ -93,11 +96,16 @@ def router(service: Service, pages: Pages) -> APIRouter:
     ) -> Response:
         ((known, matches),) = _with_matches(account, [_known(account, subscription_id)])
         told = account.newest_matches(subscription_id, 20)
-        documents = {each.number: each for each in account.documents(numbers=[each.document for each in told])}
+        details = [Details.of(each.details) if each.details else None for each in told]
+        numbers = [each.document if said is None else said.document for each, said in zip(told, details, strict=True)]
+        documents = {each.number: each for each in account.documents(numbers=list(filter(None, numbers)))}
         pages.load_titles(documents.values())
         area = None if known.area is None else read_area(known.area)
         is_shared = account is service and subscription_id in service.broker
+        question = None
         try:
+            if known.subscription.language == "xscl":
+                question = joins.ask(account, known.subscription, request.query_params.getlist("document"))
             notes = cautions(service.broker if is_shared else alone(account, known.subscription), subscription_id)
             notes += (f"Note: {reason}" for reason in account.unindexed_reasons(subscription_id))
             backtest, hint = _backtest(account, known)
@@ -110,7 +118,10 @@ def router(service: Service, pages: Pages) -> APIRouter:
             known=known,
             matches=matches,
             is_silent=_is_silent,
-            told=[(each, documents.get(each.document or 0)) for each in told],
+            told=list(zip(told, (documents.get(each or 0) for each in numbers), details, strict=True)),
+            timed=timed,
+            deadlines=account.pending(subscription_id),
+            question=question,
             backtest=backtest,
             hint=hint,
             cautions=[*notes, *ignored_area(account, known.subscription, known.area)],

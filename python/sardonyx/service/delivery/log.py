@@ -15,6 +15,7 @@ from typing import Any
 from pydantic_core import to_json
 
 from sardonyx.service.delivery.stalls import Stalls
+from sardonyx.service.delivery.timed import fields_of
 from sardonyx.service.tenants.buffers import FREE_BYTES, Buffer, Buffers, Lease
 from sardonyx.store import Store
 from sardonyx.store.delivery import log
@@ -82,6 +83,8 @@ def as_fields(notification: StoredNotification) -> dict[str, Any]:
     }
     if notification.result is not None:
         fields["result"] = notification.result
+    if notification.details is not None:
+        fields |= fields_of(notification.details)
     payload = notification.payload
     # Without a declaration, what has a NUL is UTF-16 or UTF-32.
     if payload is not None and b"\0" not in payload and not _FOREIGN.match(payload):

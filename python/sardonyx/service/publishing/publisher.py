@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from itertools import accumulate, takewhile
+from typing import Any
 
 from sardonyx.broker import documents_at_once
-from sardonyx.model import Document
+from sardonyx.joins.session import Joined
+from sardonyx.model import Document, Notification
 from sardonyx.service.areas.parts import PartSelector
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.batch import Batch
+from sardonyx.service.publishing.deadlines import Deadlines
 from sardonyx.service.publishing.delayed import DelayedMatching
+from sardonyx.service.publishing.describing import Describer
 from sardonyx.service.publishing.identity import Incoming
 from sardonyx.service.publishing.notices import Notices
 from sardonyx.service.publishing.recipients import Recipients
@@ -21,9 +26,11 @@ from sardonyx.service.publishing.references import References
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.suspending import Suspender
 from sardonyx.service.publishing.tenant_joins import TenantJoins
+from sardonyx.service.publishing.timekeeper import Due, Timekeeper
 from sardonyx.service.tenants.budgets import FairMatcher
 from sardonyx.service.tenants.registry import Tenants
 from sardonyx.service.tenants.storage import StorageQuota
+from sardonyx.store import join_advances
 from sardonyx.store.db.failures import is_disconnect
 from sardonyx.store.db.fence import fence_of
 from sardonyx.store.documents import arrived, runs
@@ -66,13 +73,18 @@ class Publisher:
     ) -> None:  # fmt: skip
         self._store, self._population, self._tenants = population.store, population, tenants
         self._joins, self._tenant_joins, self._delayed, self._notices = joins, tenant_joins, delayed, notices
+        self._clock = clock
+        self.deadlines = Deadlines(joins, tenant_joins, population.broker.settings)
+        self.timekeeper = Timekeeper(self._store, self.deadlines, population.broker.settings.joins, clock)
+        self.on_timed: Callable[[int], None] = lambda _: None
+        """Gets the number of committed notifications that were made because time passed, on the publishing thread."""
         self._suspender = Suspender(population.index, tenant_joins, clock)
         self._fair = FairMatcher(population.broker, tenants, self._suspender.withhold)
         self._fair_notices = FairMatcher(population.broker, tenants, self._suspender.withhold, only_filters=True)
         self._with_lookups = population.with_lookups
         self._fair_lookups = FairMatcher(self._with_lookups.broker, tenants, self._withhold, only_filters=True)
         self._parts = PartSelector(population.find, tenants.budget, population.broker)
-        self._caught_up = -1
+        self._caught_up, self._last_advance = -1, 0
         self._ahead: tuple[int, Matches] | None = None
         """How many of the postponed documents the shared index has matched already, and their matches."""
         self._copies_bytes = result_copies_bytes
@@ -97,6 +109,38 @@ class Publisher:
         """Do something while nothing is published, and wait for it."""
         self._thread.call(work)
 
+    async def settle(self) -> None:
+        """Wait until the documents that wait now are written, or on their way through the publishing thread."""
+        if self._groups.waiting_bytes:
+            await self._groups.submit(((), None), 0, 0)
+
+    def fire(self, due: Sequence[Due]) -> tuple[bool, bool]:
+        """Fire the first of some deadlines in one transaction; returns whether any have fired, and whether some remain.
+
+        Call it within `between`. An owner with many deadlines takes turns with the others, and with documents.
+        """
+        matches, size, unfinished = Matches(), 0, set[str]()
+        with self._undoing():
+            for owner, time_us, held in due:
+                if size >= _UNWRITTEN_SIZE:
+                    unfinished.add(owner)
+                elif owner not in unfinished:
+                    more, is_cut = self.deadlines.fire(owner, time_us, held, self._complete)
+                    size += more.size()
+                    matches.extend(more)
+                    unfinished.update([owner] if is_cut else ())
+            if matches.advances:
+                with self._transaction() as transaction:
+                    transaction.advance(matches)
+        if matches.advances:
+            self._committed(0)
+        return bool(matches.advances), bool(unfinished)
+
+    def repair(self) -> None:
+        """Restore the state of joins if a transaction has failed. Call it within `between`."""
+        self._joins.repair()
+        self._tenant_joins.repair()
+
     async def close(self) -> None:
         """Wait until everything is written that was given."""
         await self._groups.drain()
@@ -105,6 +149,8 @@ class Publisher:
         if self._store.engine.dialect.name != "postgresql" or fence_of(self._store.engine) is not None:
             for prefixes in self._tenant_joins.unsaved():
                 await asyncio.to_thread(self.between, partial(self._tenant_joins.save, prefixes))
+        if self.deadlines.is_used:
+            await asyncio.to_thread(self.between, partial(self.timekeeper.heartbeat, is_last=True))
         self._thread.close()
 
     def _write(self, group: Sequence[_Request]) -> list[Published]:
@@ -121,51 +167,120 @@ class Publisher:
                 break
         else:
             documents = arrived(documents)
-        quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
-        version, broker = index.version, index.broker
+        if not documents:
+            return []
+        version = index.version
         if version != self._caught_up and is_overtaken(self._store):
             self._delayed.catch_up()
         self._caught_up = version
-        self._joins.repair()
-        self._tenant_joins.repair()
+        self.repair()
+        with self._undoing(), self._transaction() as transaction:
+            select: Select | None = None
+            if batch is not None:  # only a profile tells the references and the areas of a document
+                references = References(population.streams, Lookup(transaction))
+                recipients = Recipients(references, population.areas, self._parts)
+                select = recipients.select
+            if tenants and any(map(tenant_of, {each.stream for each in documents})):
+                select = tenants.confined(select or _select_all)
+            if also or select:
+                select = partial(_select_also, select or _select_all, also) if also else select
+                transaction = transaction._replace(policy=transaction.policy._replace(select=select))
+            if batch is None:
+                published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
+            else:
+                published = batch.publish(transaction, self._match, references, recipients)
+        self._committed(max((each.number or 0 for each in published), default=0))
+        return published
+
+    @contextmanager
+    def _undoing(self) -> Iterator[None]:
+        """After an error in the block, joins forget the documents and advances that are not stored."""
+        try:
+            yield
+        except BaseException:
+            self._ahead, self.deadlines.has_fired = None, False
+            self._joins.restore()
+            raise
+
+    @contextmanager
+    def _transaction(self) -> Iterator[Transaction]:
+        """The publish transaction. `_committed` must follow."""
+        population, tenants = self._population, self._tenants
+        quota = StorageQuota(tenants, self._copies_bytes, lambda _, due: self._withhold(due)) if tenants else None
+        version, broker = population.index.version, population.broker
         try:
             with self._store.writing(publishes=True) as connection:
-                select: Select | None = None
-                if batch is not None:  # only a profile tells the references and the areas of a document
-                    references = References(population.streams, Lookup(connection))
-                    recipients = Recipients(references, population.areas, self._parts)
-                    select = recipients.select
-                if quota is not None and any(map(tenant_of, {each.stream for each in documents})):
-                    select = tenants.confined(select or _select_all)
+                describer = self._describer(connection)
                 policy = PublishPolicy(
                     quarantines=True,
                     answers_duplicates=True,
-                    select=partial(_select_also, select or _select_all, also) if also else select,
                     result_copies_bytes=self._copies_bytes,
                     document_bytes=broker.settings.limits.document_bytes,
                     allowance=quota,
+                    describe=describer,
                 )
-                transaction = Transaction(connection, policy, version, broker.generation)
-                if batch is None:
-                    published = [each for run in runs(documents) for each in transaction.publish(run, self._match)]
-                else:
-                    published = batch.publish(transaction, self._match, references, recipients)
+                yield Transaction(connection, policy, version, broker.generation)
                 self._suspender.write(connection)
+                self._last_advance = join_advances.last_in(connection) if self.deadlines.has_fired else 0
         except BaseException:
-            self._ahead = None
             if quota is not None:
                 quota.refund()
-            # Joins have met documents that are not there.
-            self._joins.restore()
             raise
+        if describer.count:
+            self.on_timed(describer.count)
+
+    def _describer(self, connection: Any) -> Describer:
+        population, lookup = self._population, Lookup(connection)
+
+        def recipients() -> Recipients:
+            return Recipients(References(population.streams, lookup), population.areas, self._parts)
+
+        located = recipients if population.areas.shapes else None
+        return Describer(
+            self.deadlines, self.timekeeper, lookup, located, self._clock, population.broker.settings.joins
+        )
+
+    def _committed(self, last_document: int) -> None:
+        if self.deadlines.has_fired:
+            self.deadlines.has_fired = False
+            self._joins.commit(last_document, self._last_advance)
         if self._tenant_joins.is_used:
-            self._tenant_joins.commit(max((each.number or 0 for each in published), default=0))
+            self.deadlines.measure(self._tenant_joins.changed_owners)
+            self._tenant_joins.commit(last_document, self._last_advance)
         if self._suspender.committed():
             self._notices.has_suspensions = True
             self._with_lookups.release()
-        return published
+
+    def _complete(self, owner: str, joined: Joined) -> Matches:
+        """What an owner's deadlines have fired, and what subscriptions make of the published results."""
+        if owner:
+            return self._tenant_joins.complete(owner, joined, self._suspender.withhold)
+        matches = Matches(notifications=joined.notifications, letters=joined.dead_letters, derived=joined.derived)
+        if joined.derived:
+            found, ids = self._fair_notices(joined.derived), self._population.broker.notification_ids
+            told = [
+                Notification(name, who, ids.make(name, who, each.stream), found.results[name].get(who))
+                for each in joined.derived
+                for name in [each.document_id]
+                for who in found.ids[name]
+            ]
+            matches.extend(Matches(notifications=told, letters=found.letters))
+            if self._with_lookups:
+                self._with_lookups.add_to(matches, [], self._store.notification_ids, self._fair_lookups)
+        return matches
 
     def _match(self, documents: Sequence[Document]) -> Matches:
+        count = len(documents)
+        if count and self._ahead is None and (self._joins.is_used or self._tenant_joins.is_used):
+            count, fired = self.deadlines.make_way(documents, self._complete)
+            if not count:
+                fired.postponed = len(documents)
+                return fired
+        matches = self._match_first(documents[:count])
+        matches.postponed += len(documents) - count
+        return matches
+
+    def _match_first(self, documents: Sequence[Document]) -> Matches:
         if self._tenants:
             count, matches, joined = self._match_some(documents)
             matches.postponed, documents = len(documents) - count, documents[:count]

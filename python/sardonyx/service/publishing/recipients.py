@@ -83,7 +83,7 @@ class Recipients:
         references = self._references
         if isinstance(document, Incoming) and document.envelope_matches:
             matched = [*matched, *filter(self._find, sorted(document.envelope_matches.keys() - matched))]
-        ids, letters = self._in_area(document, matched)
+        ids, letters = self.in_area(document, matched)
         if references.are_followed(document.stream):
             if not isinstance(document, Incoming):
                 document = incoming(document, references.streams.profile(document.stream))
@@ -116,8 +116,15 @@ class Recipients:
     def _is_transformation(self, name: str) -> bool:
         return (subscription := self._find(name)) is not None and subscription.language == "xquery"
 
-    def _in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
-        """A delayed subscription that was changed or removed since the document came counts as it was then."""
+    def has_area(self, subscription_id: str) -> bool:
+        """Whether a subscription has an area."""
+        return subscription_id in self._areas.shapes
+
+    def in_area(self, document: Document, matched: Sequence[str]) -> tuple[Sequence[str], list[DeadLetter]]:
+        """Those of some subscriptions whose area a document touches, and dead letters for the undecided ones.
+
+        A delayed subscription that was changed or removed since the document came counts as it was then.
+        """
         former = document.former if isinstance(document, Delayed) else {}
         if not (former or self._areas.shapes):
             return matched, []

@@ -7,15 +7,16 @@ import errno
 import shutil
 import threading
 import time
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 from sardonyx.model import Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.delayed import DelayedMatching
 from sardonyx.service.publishing.notices import Notices
+from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.publishing.publisher import OnCommit, Publisher
 from sardonyx.service.publishing.subscriptions import LiveSubscriptions
 from sardonyx.service.publishing.tenant_joins import TenantJoins
@@ -64,6 +65,8 @@ class Publishing:
             population, tenants, self.joins, self.tenant_joins, self.delayed, self.notices, clock, copies_bytes,
             on_commit,
         )  # fmt: skip
+        self.deadlines, self.timekeeper = self._publisher.deadlines, self._publisher.timekeeper
+        self._passing_time, self._has_due = asyncio.Lock(), False
         self._following, self._followed = threading.Lock(), population.index.version
         self._last_arrival = clock.now() - _TICK
         self._free, self._free_until = 0, 0.0
@@ -77,11 +80,50 @@ class Publishing:
             self._follow_tenants(self.tenants.load(self.store))
             self._publisher.between(lambda: self.tenant_joins.reload(()))
 
+    def start(self, on_timed: Callable[[int], None]) -> None:
+        """Begin to count time, once the store is claimed. `on_timed` is that of `Publisher`."""
+        self._publisher.on_timed = on_timed
+        self._publisher.between(self.timekeeper.start)
+
+    async def pass_time(self, on_fired: Callable[[], object]) -> None:
+        """Fire the deadlines that are due although no document has arrived. Call it about once a second.
+
+        `on_fired` is called after each commit, on the publishing thread.
+        """
+        async with self._passing_time:
+            if not self.deadlines.is_used:
+                self.timekeeper.rest()
+                return
+            self._has_due = True
+            try:
+                while self._has_due:
+                    # Documents that came before this moment may be what a deadline waits for.
+                    step = partial(self._step, self.clock.now(), self.timekeeper.outages.progress(), on_fired)
+                    await self._publisher.settle()
+                    await asyncio.to_thread(self._publisher.between, step)
+            except Exception:
+                self.timekeeper.interrupt()
+                raise
+
+    def _step(self, now: datetime, progress: Sequence[Progress], on_fired: Callable[[], object]) -> None:
+        """Count the time, and write one transaction of what is due."""
+        self.check_room()
+        _ = self.store.version  # while the database is away, nobody can publish
+        self._publisher.repair()
+        has_fired, self._has_due = self._publisher.fire(self.timekeeper.tick(now, progress))
+        if has_fired:
+            on_fired()
+        self.timekeeper.heartbeat()
+
+    def save_joins(self) -> None:
+        """Write the state of all joins."""
+        self._publisher.between(self.joins.save)
+        self.save_tenant_joins()
+
     def save(self) -> None:
         """Write the index and the state of all joins, so that the next start has little to replay."""
         self.population.save()
-        self._publisher.between(self.joins.save)
-        self.save_tenant_joins()
+        self.save_joins()
 
     async def close(self) -> None:
         """Wait until the accepted documents are written, and save the state of joins."""

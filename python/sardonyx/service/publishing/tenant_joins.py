@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 import pyarrow as pa
 
 from sardonyx.broker import Broker
-from sardonyx.joins.session import Reception, join_in_step
+from sardonyx.joins.session import Joined, Reception, join_in_step
 from sardonyx.model import DeadLetter, Document
 from sardonyx.service.clock import Clock
 from sardonyx.service.publishing.join_engine import JoinEngine
@@ -25,7 +25,6 @@ from sardonyx.service.tenants.registry import Tenants
 from sardonyx.store import Store, join_snapshots
 from sardonyx.store.join_state import AddJoins, JoinMemory
 from sardonyx.store.matching import BrokerMatcher, Matches
-from sardonyx.store.reading import history
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.tenants import Holdings, Registration
 from sardonyx.subscriptions import tabular
@@ -93,12 +92,9 @@ class TenantJoins(JoinMemory):
         for throttle in filter(None, (self._tenants.owner_of(prefix).throttle for prefix in prefixes)):
             throttle.charge((time.perf_counter() - started) / len(prefixes))
 
-    def _catch_up(self) -> None:
-        """A snapshot must cover what other processes have stored, or it could replace a better one of theirs."""
-        self.repair()
-        if (last := history.last_document(self._store)) > self._covered:
-            self._replay(dict.fromkeys(self._engines, self._covered))
-            self._covered = max(self._covered, last)
+    def owners(self) -> list[str]:
+        """The prefixes of the tenants that have joins."""
+        return list(self._engines)
 
     def _update(self, prefix: str, rows: Sequence[Registration]) -> None:
         owner, former = self._tenants.owner_of(prefix), self._engines.get(prefix)
@@ -184,6 +180,14 @@ class TenantJoins(JoinMemory):
 
         return join
 
+    def complete(self, prefix: str, joined: Joined, withhold: Callable[[dict[str, str]], None]) -> Matches:
+        """What a tenant's deadlines have fired, and what the published results match. See `joiner` for `withhold`."""
+        engine, due = self._engines[prefix], dict[str, str]()
+        matches = engine.complete(joined) or Matches()
+        matches.letters = [self._strike(engine, each, due) for each in matches.letters]
+        withhold(due)
+        return matches
+
     def withhold(self, subscription_ids: Iterable[str]) -> None:
         """Stop matching those of some subscriptions that are here, until their tenant's `reload`."""
         for name in subscription_ids:
@@ -200,10 +204,10 @@ class TenantJoins(JoinMemory):
             letter = replace(letter, message=f"your joins together exceed quotas.{quota}; {letter.message}")
         return replace(letter, subscription_id=letter.subscription_id or engine.owner.scope.prefix)
 
-    def commit(self, last_document: int) -> None:
+    def commit(self, last_document: int, last_advance: int = 0) -> None:
         """As `JoinMemory.commit`; the next `measure` looks at the states that changed."""
         self._unmeasured |= self._uncommitted
-        super().commit(last_document)
+        super().commit(last_document, last_advance)
 
     def _broker_of(self, owner: str) -> Broker | None:
         engine = self._engines.get(owner)
@@ -240,7 +244,7 @@ class TenantJoins(JoinMemory):
         """Record that unchanged snapshots cover all documents so far, so that a restart replays fewer."""
         if self._covered > self._advanced and self._engines:
             stale = [prefix[1:-1] for prefix in self._unsaved | self._uncommitted]
-            join_snapshots.advance(self._store, self._covered, stale)
+            join_snapshots.advance(self._store, self._covered, self._last_advance, stale)
             self._advanced = self._covered
 
     def measure(self) -> dict[str, str]:

@@ -26,7 +26,8 @@ def runners(stages: Stages, site: Site) -> list[Runner]:
         "registrations": lambda _: Registrar(stages, site, group, has_offsets),
         "documents": lambda _: Exporter(stages, site, f"{group}-cursor"),
     }
+    shared = stages.supervisor.shared
     return [
-        Runner(stages.supervisor.shared, f"site {site.settings.site}: {topic}", "", make, "Kafka")
+        Runner(shared, f"site {site.settings.site}: {topic}", "", make, "Kafka", is_inbound=topic != "documents")
         for topic, make in parts.items()
     ]

@@ -32,6 +32,11 @@ class Health:
         """The documents that were dropped because the stream had them."""
         self.is_disconnected = is_pushed
         """Whether it is a pushed source that fails or is still connecting."""
+        self.caught_up_at: datetime | None = None
+        """All that the source had at this time is published; None from a start or a failure until it catches up."""
+        self.failing_since: datetime | None = None
+        """While it fails, or some of its entries do: when it had last caught up without an error, or was made."""
+        self.started_at = clock.now()
         self._clock, self._is_pushed = clock, is_pushed
         self._logged_at: dict[bool, datetime] = {}
         self._is_reported = False
@@ -43,6 +48,9 @@ class Health:
         has_failed = error is not None and not is_partial
         self.failures = self.failures + 1 if has_failed else 0
         self.is_disconnected = self._is_pushed and has_failed
+        if error is not None:
+            self.failing_since = self.failing_since or self.caught_up_at or self.started_at
+        self.caught_up_at = None if has_failed else self.caught_up_at
         self._resumed_at = None if has_failed else self._resumed_at
         self.log_duplicates()
         if error is None:
@@ -60,6 +68,10 @@ class Health:
                 what = "has entries that are not published" if is_partial else "is failing"
                 line = " ".join(error.split())
                 _logger.warning("%s %s: %s; retrying, and logged at most hourly", self.name, what, line)
+
+    def note_caught_up(self, moment: datetime, *, has_problem: bool) -> None:
+        """Note that all that the source had at a moment is published, or all but some entries."""
+        self.caught_up_at, self.failing_since = moment, self.failing_since if has_problem else None
 
     def note_duplicates(self, count: int, advice: str | None) -> None:
         """Count the duplicates of a batch. Without `advice` they are expected, and not logged."""

@@ -6,9 +6,10 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import nullcontext
-from datetime import timedelta
+from dataclasses import replace
+from datetime import datetime, timedelta
 from typing import TypeVar
 
 from sardonyx.inputs.feeds.links import mask_tokens
@@ -16,11 +17,13 @@ from sardonyx.inputs.feeds.repair import FORBIDDEN_CHARACTERS
 from sardonyx.service.contracts.backoff import Backoff
 from sardonyx.service.contracts.sources import Batch, Source, SourceError
 from sardonyx.service.intake.decoding import Decoder
+from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.publishing.publisher import BusyError
 from sardonyx.service.sources.context import Context, Shared
 from sardonyx.service.sources.health import Health
 from sardonyx.service.sources.memory import Memory
 from sardonyx.store.db.failures import DATABASE_ERRORS
+from sardonyx.store.details import Outage
 from sardonyx.system.threads import OwnThreads
 
 __all__ = ["Runner", "printable"]
@@ -34,6 +37,8 @@ _REPORT_SECONDS = 10.0
 _NEXT_REPORT = timedelta(minutes=1)
 _RECOVERY_SECONDS = 3.0
 """After a failure, empty batches count as success only so long after connecting: the next message may fail again."""
+_OVERDUE_SECONDS = 30.0
+"""A source has a backlog if it has not caught up for so long, beyond two polling intervals."""
 _CLOSE_SECONDS = 5.0
 _PASSWORD = re.compile(r"(?<=://)[^/\s@:]*:[^/\s]*@")
 _END = Batch()
@@ -58,9 +63,14 @@ class Runner:
         poll_seconds: float | None = None,
         workers: asyncio.Semaphore | None = None,
         decoder: Decoder | None = None,
+        *,
+        is_inbound: bool = True,
     ) -> None:
-        """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`."""
-        self.name, self.stream, self.peer = name, stream, peer
+        """`name` and `stream` are its key in the store. `peer` and `poll_seconds` are those of `SourceSettings`.
+
+        Deadlines wait for a runner that `is_inbound`: one without which documents do not arrive.
+        """
+        self.name, self.stream, self.peer, self.is_inbound = name, stream, peer, is_inbound
         self.health = Health(name, stream, shared.clock, is_pushed=poll_seconds is None)
         self.memory: Memory | None = None
         self._shared, self._make, self._poll_seconds = shared, make, poll_seconds
@@ -112,7 +122,7 @@ class Runner:
         source, memory, problem = self._source, self.memory, None
         assert source is not None
         assert memory is not None
-        began = time.monotonic()
+        began, asked_at, is_first = time.monotonic(), self._shared.clock.now(), True
         try:
             batches = source.batches()
             try:
@@ -125,6 +135,12 @@ class Runner:
                     problem = batch.problem or problem
                     if self._poll_seconds is None:
                         await self._note_working(batch, time.monotonic() - began)
+                        is_quiet = not (batch.messages or is_first)
+                        if (
+                            is_quiet if batch.is_caught_up is None else batch.is_caught_up
+                        ) and not self.health.failures:
+                            self.health.note_caught_up(asked_at, has_problem=batch.problem is not None)
+                        asked_at, is_first = self._shared.clock.now(), False
                     await asyncio.sleep(0)  # a source that never waits must not hold up the service
             finally:
                 await self._in_time(source, "disconnect", batches.aclose())
@@ -136,7 +152,23 @@ class Runner:
         if self._poll_seconds is None:
             return await self._fail(SourceError("the connection has ended"))
         await self._report(problem, timedelta(seconds=self._poll_seconds), is_partial=True)
+        self.health.note_caught_up(asked_at, has_problem=problem is not None)
         return self._poll_seconds
+
+    def progress(self, now: datetime) -> Iterator[Progress]:
+        """How far it has been read, for each of its streams. Thread-safe."""
+        health, outage, is_starting = self.health, None, False
+        caught_up_at, failing_since = health.caught_up_at, health.failing_since
+        since = caught_up_at or health.started_at
+        is_overdue = (now - since).total_seconds() > 2 * (self._poll_seconds or 0) + _OVERDUE_SECONDS
+        if failing_since is not None:
+            outage = Outage("failing", failing_since)
+        elif caught_up_at is None or is_overdue:
+            outage, is_starting = Outage("backlog", since), not is_overdue
+        others = tuple(self._source.other_streams) if self.stream and self._source is not None else ()
+        for stream in dict.fromkeys((self.stream or None, *others)):
+            own = outage and replace(outage, source=self.name, stream=stream)
+            yield Progress(self.name, stream, caught_up_at, own, is_starting)
 
     async def _in_time(self, source: Source, action: str, step: Awaitable[_T]) -> _T:
         """Await a step of the source. After its timeout the step is cancelled, and again if its clean-up hangs too."""

@@ -12,6 +12,7 @@ from dataclasses import replace
 from sardonyx.service.clock import Clock
 from sardonyx.service.contracts.sources import SourceSettings
 from sardonyx.service.intake.intake import Intake
+from sardonyx.service.publishing.outages import Progress
 from sardonyx.service.settings import ServiceSettings
 from sardonyx.service.sources.context import Shared
 from sardonyx.service.sources.runner import Runner
@@ -72,6 +73,11 @@ class Supervisor:
         """What `/readyz` says of the sources."""
         for peer in sorted({each.peer for each in self.disconnected}):
             yield f"a link to {peer} is down or still connecting; the console's overview has the cause"
+
+    def progress(self) -> list[Progress]:
+        """How far the sources have been read."""
+        now = self.shared.clock.now()
+        return [progress for each in self.runners if each.is_inbound for progress in each.progress(now)]
 
     def with_quiet_polls(self, stored: Sequence[SourceState]) -> list[SourceState]:
         """The stored states, with the times of later polls that found nothing new and were not stored."""

@@ -14,7 +14,7 @@ from sardonyx.service.tenants.registry import Owner, Tenants
 from sardonyx.service.tenants.throttle import Throttle
 from sardonyx.store.contents import Copies, copies_of, share_results, store_once
 from sardonyx.store.documents import LONGEST_MESSAGE
-from sardonyx.store.notifications import Row
+from sardonyx.store.notifications import Row, details_size
 from sardonyx.store.scope import NOTICES, prefix_in
 from sardonyx.store.sizes import size_of
 from sardonyx.store.tenants import Holdings
@@ -33,7 +33,7 @@ _COPIES_BYTES = 2**20
 
 def row_bytes(row: Row) -> int:
     """What a notification takes on disk without its result; three indexes have its subscription's id."""
-    return _ROW_BYTES + len(row[1]) + 3 * len(row[2])
+    return _ROW_BYTES + len(row[1]) + 3 * len(row[2]) + details_size(row)
 
 
 def no_room(size: int, quotas: Quotas) -> QuotaError:

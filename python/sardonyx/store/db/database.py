@@ -203,6 +203,11 @@ def has_former_areas(connection: sa.Connection) -> bool:
     return _has_column(connection, "former_subscription", "area")
 
 
+def has_details(connection: sa.Connection) -> bool:
+    """Whether notifications have the column `details`. A store of a release is usable without an upgrade."""
+    return connection.get_execution_options().get("has_tenants") or _has_column(connection, "notification", "details")
+
+
 def _has_column(connection: sa.Connection, table: str, column: str) -> bool:
     return column in connection.exec_driver_sql(f"SELECT * FROM {table} LIMIT 0").keys()  # noqa: SIM118
 

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 import sqlalchemy as sa
 
-from sardonyx.store import Store, tables
+from sardonyx.store import Store, join_advances, tables
 from sardonyx.store.reading.history import last_document
 from sardonyx.store.reading.queries import next_stream
 from sardonyx.store.scope import NOTICES, prefix_in
@@ -58,8 +58,24 @@ def delete_old(
     ):
         while _delete_first(store, table, moment, now, days):
             pass
-    while numbers := _old_of_joins(store, now - timedelta(days=30)):
+    month_ago = now - timedelta(days=30)
+    while numbers := _old_of_joins(store, month_ago):
         gaps.update(_delete_notifications(store, numbers))
+    _delete_derived(store, month_ago)
+    join_advances.delete_old(store, month_ago)
+
+
+def _delete_derived(store: Store, before: datetime) -> None:
+    """Delete the old derived documents that belong to no document."""
+    derived = tables.derived_document.c
+    asked = sa.select(derived.document_id).where(derived.document.is_(None), derived.made_at < before)
+    while True:
+        with store.reading() as connection:
+            names = connection.scalars(asked.limit(_DELETED_AT_A_TIME)).all()
+        if not names:
+            return
+        with store.writing() as connection:
+            connection.execute(sa.delete(tables.derived_document).where(derived.document_id.in_(names)))
 
 
 def _next_stream(store: Store, after: str | None) -> str | None:

@@ -18,10 +18,10 @@ _document, _notification = tables.document.c, tables.notification.c
 
 
 def newest_documents(store: Store, stream: str | None, scope: Scope = EVERYTHING) -> Iterator[Any]:
-    """Rows of `number`, `stream`, `received_at`, `size` and `payload`, newest first. A large payload is None."""
+    """Rows of `document` with their `size`, newest first. A large payload is None."""
     size = sa.func.length(_document.payload)
     payload = sa.case((size <= _INLINE_BYTES, _document.payload)).label("payload")
-    query = sa.select(_document.number, _document.stream, _document.received_at, size.label("size"), payload)
+    query = sa.select(*(each for each in _document if each.name != "payload"), size.label("size"), payload)
     page = scope.newest_documents(query, stream, _PAGE_ROWS)
     while True:
         with store.reading() as connection:
@@ -74,8 +74,8 @@ def payload_of(store: Store, number: int) -> bytes | None:
 
 
 def newest_notifications(store: Store, subscription_id: str, limit: int) -> Sequence[Any]:
-    """Rows of `document`, `document_id` and `notified_at` for one subscription, newest first."""
-    query = sa.select(_notification.document, _notification.document_id, _notification.notified_at)
+    """Rows of `document`, `document_id`, `notified_at` and `details` for one subscription, newest first."""
+    query = sa.select(*(_notification[name] for name in ("document", "document_id", "notified_at", "details")))
     query = query.where(_notification.subscription_id == subscription_id).order_by(_notification.number.desc())
     with store.reading() as connection:
         return connection.execute(query.limit(limit)).all()

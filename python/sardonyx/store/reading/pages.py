@@ -14,6 +14,7 @@ from sardonyx.notification_ids import NotificationIds, notification_id
 from sardonyx.store import tables
 from sardonyx.store.contents import select_among
 from sardonyx.store.db.database import has_extras
+from sardonyx.store.details import Details
 from sardonyx.store.records import StoredNotification
 from sardonyx.store.scope import prefix_in
 from sardonyx.store.sizes import bytes_of
@@ -97,14 +98,17 @@ def read_page(
     what is loaded: a result or payload that several notifications share counts once.
     """
     rows = _rows(connection, query, most_bytes, longest)
-    documents = _documents(connection, rows, payload_bytes)
+    details = {row.number: Details.of(row.details) for row in rows if row.details}
+    documents = _documents(connection, rows, {each.document for each in details.values()}, payload_bytes)
     if ids.rule is not None:
         ids.observe((row.document_id, documents[row.document][0]) for row in rows if row.document in documents)
     page, used, seen = Page(), 0, set[int]()
     chosen: list[tuple[Any, str | None, _Content | None, _Content | None]] = []
     for row, result in zip(rows, _results(connection, rows), strict=True):
         stream, payload = documents.get(row.document or row.document_id, (None, None))
-        if row.document is None and not _may_be_derived(row, stream):
+        if (said := details.get(row.number)) is not None and (said.document or said.stream not in (None, stream)):
+            stream, payload = documents.get(said.document or 0, (said.stream, None))
+        elif row.document is None and not _may_be_derived(row, stream):
             stream = payload = None
         own = _row_bytes(row)
         size = own + (result.size if result else 0) + (payload.size if payload else 0)
@@ -122,14 +126,16 @@ def read_page(
         chosen.append((row, stream, result, payload) if is_loaded else (row, stream, None, None))
     _load(connection, [each for _, _, *contents in chosen for each in contents if each and each.value is None])
     for row, stream, result, payload in chosen:
-        about = (row.number, ids.issued(row, stream), row.document, row.document_id, stream, row.subscription_id)
+        said = details.get(row.number)
+        number = said.document if said is not None and said.document in documents else row.document
+        about = (row.number, ids.issued(row, stream), number, row.document_id, stream, row.subscription_id)
         text, data = result.value if result else None, payload.value if payload else None
-        page.notifications.append(StoredNotification(*about, row.endpoint, text, row.notified_at, data))
+        page.notifications.append(StoredNotification(*about, row.endpoint, text, row.notified_at, data, said))
     return page
 
 
 def _row_bytes(row: Any) -> int:
-    return _ROW_BYTES + len(row.document_id) + len(row.subscription_id)
+    return _ROW_BYTES + len(row.document_id) + len(row.subscription_id) + 2 * len(row.details or "")
 
 
 def _rows(connection: sa.Connection, query: sa.Executable, most_bytes: int | None, longest: int | None) -> list[Any]:
@@ -146,12 +152,13 @@ def _rows(connection: sa.Connection, query: sa.Executable, most_bytes: int | Non
 
 
 def _documents(
-    connection: sa.Connection, rows: Sequence[Any], payload_bytes: int
+    connection: sa.Connection, rows: Sequence[Any], others: set[int | None], payload_bytes: int
 ) -> dict[int | str, tuple[str | None, _Content | None]]:
-    """Stream and payload, once for each document: by its number, or the id of a derived one."""
+    """Stream and payload, once for each document of the rows and `others`: by number, or the id of a derived one."""
+    numbers = others.union(row.document for row in rows)
     found: dict[int | str, tuple[str | None, _Content | None]] = {
         number: (stream or None, _Content("document", number, size, inline) if size <= payload_bytes else None)
-        for number, stream, size, inline in select_among(connection, _DOCUMENTS, {row.document for row in rows})
+        for number, stream, size, inline in select_among(connection, _DOCUMENTS, numbers)
     }
     if has_extras(connection):
         names = {row.document_id for row in rows if row.document is None}

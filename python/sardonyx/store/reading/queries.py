@@ -347,7 +347,7 @@ class Queries:
         return page
 
     def newest_matches(self, subscription_id: str, limit: int) -> Sequence[Any]:
-        """Rows of `document`, `document_id` and `notified_at` for one subscription, without loading results."""
+        """Rows of `document`, `document_id`, `notified_at` and `details` for one subscription, without results."""
         return history.newest_notifications(self.store, self.scope.stored(subscription_id), limit)
 
     def endpoints(

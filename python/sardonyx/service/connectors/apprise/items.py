@@ -7,6 +7,7 @@ from xml.etree.ElementTree import fromstring
 
 from sardonyx.service.connectors.apprise.messages import TEXT_CHARACTERS, Item
 from sardonyx.service.contracts.transports import TransportContext
+from sardonyx.service.delivery import timed
 from sardonyx.service.delivery.facts import written
 from sardonyx.service.delivery.log import as_fields
 from sardonyx.service.delivery.text import excerpt, plain, readable
@@ -36,7 +37,13 @@ def item_of(context: TransportContext, tenant: str | None, shown: StoredNotifica
         link = "" if shown.document is None else f"{context.base_url}/documents/{shown.document}"
     title = facts.title or f"{shown.subscription_id}: {shown.document_id}"
     essential = set() if shown.result else set(filter(None, plain("\n".join(facts.instructions)).split("\n")))
-    if facts.end is not None and not facts.is_cancellation:
+    if (details := shown.details) is not None:
+        said = timed.lines(details)
+        essential.update(map(plain, said))
+        said += [f"Document: {facts.title}"] if details.summary and facts.title else []
+        title = timed.heading(details, title)
+        text = "\n\n".join(filter(None, ("\n".join(said), "" if details.total else text)))
+    elif facts.end is not None and not facts.is_cancellation:
         has_expired = facts.end <= context.clock.now()
         title = f"Expired: {title}" if has_expired else title
         if not shown.result:

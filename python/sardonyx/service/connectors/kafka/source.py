@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
+from dataclasses import replace
 
 from sardonyx.kafka.cluster import Cluster
 from sardonyx.kafka.connection import Connection
@@ -13,8 +14,13 @@ from sardonyx.service.connectors.kafka.records import message_of
 from sardonyx.service.contracts.sources import Batch, Source
 from sardonyx.service.sources.context import Context
 from sardonyx.store import kafka_offsets, outbox
+from sardonyx.store.documents import is_storable
 
 __all__ = ["KafkaLink", "TopicSource"]
+
+_FEEDS = "stream:"
+"""Begins the marks that remember the other streams which headers have named."""
+_MOST_STREAMS = 1000
 
 
 class KafkaLink(Source):
@@ -55,13 +61,15 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
+        self.other_streams = tuple(name.removeprefix(_FEEDS) for name in context.marks if name.startswith(_FEEDS))
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
         """The records after the committed offsets; see `Reader.open`."""
         await self._open()
         while True:
             records = await self._connection.call(self._reader.take)
-            yield await asyncio.to_thread(self._batch, records) if records else Batch()
+            batch = await asyncio.to_thread(self._batch, records) if records else Batch()
+            yield replace(batch, is_caught_up=self._reader.is_caught_up)
 
     async def acknowledge(self, _batch: Batch, /) -> None:
         """Save the offsets in the store, and commit them."""
@@ -79,7 +87,12 @@ class TopicSource(KafkaLink):
             await asyncio.to_thread(outbox.note_joined, store, name)
 
     def _batch(self, records: Sequence[Received]) -> Batch:
-        return Batch([message_of(each, self._topic, self._stream, self._dated_streams) for each in records])
+        messages = [message_of(each, self._topic, self._stream, self._dated_streams) for each in records]
+        named = {each.stream for each in messages if each.stream and is_storable(_FEEDS + each.stream)}
+        if new := sorted(named - {self._stream, *self.other_streams}) if self._stream else ():
+            new = new[: _MOST_STREAMS - len(self.other_streams)]
+            self.other_streams = (*self.other_streams, *new)
+        return Batch(messages, marks={_FEEDS + name: "" for name in new})
 
     async def _save_offsets(self) -> None:
         if (position := self._reader.position) != self._saved:

@@ -1,0 +1,124 @@
+"""Trying a join on stored documents, in the order in which they came."""
+
+from __future__ import annotations
+
+import heapq
+import time
+from collections.abc import Iterator, Sequence
+from datetime import UTC, date, datetime
+from itertools import islice
+from operator import attrgetter
+from typing import Any
+
+from sardonyx.joins.reception import Reception
+from sardonyx.joins.session import Joined, JoinSession
+from sardonyx.model import Document, Subscription
+from sardonyx.service.accounts.backtesting import SHOWN, Select, alone, holding
+from sardonyx.service.settings import RequestLimits
+from sardonyx.settings import BrokerSettings
+from sardonyx.store.reading import history
+from sardonyx.store.reading.queries import Queries
+from sardonyx.store.records import Backtest
+from sardonyx.store.scope import NOTICES, prefix_in
+
+__all__ = ["backtest"]
+
+_STEP = 16
+"""Notifications of one advance."""
+
+
+def backtest(
+    queries: Queries, limits: RequestLimits, draft: Subscription, documents: int, select: Select | None
+) -> Backtest:
+    """What a join would have notified, had it been registered before the newest stored documents of its streams.
+
+    Time ends at the largest timestamp. What other joins publish is left out. `select` applies an area to the document
+    of each notification. It stops at one of the `limits`. Raises `SubscriptionError`.
+    """
+    index, settings = alone(queries, draft).index, queries.broker_settings or BrokerSettings()
+    outline = index.join_outline(draft.subscription_id)
+    assert outline is not None
+    scale = max(1, documents / 1000) if queries.scope.tenant is None else 1
+    deadline = time.thread_time() + scale * limits.backtest_seconds
+    rows, size, cut_short = list[Any](), 0, None
+    for row in islice(_newest(queries, outline["streams"]), max(documents, 0)):
+        if (size := size + row.size) > scale * limits.backtest_bytes and rows:
+            cut_short = "limits.backtest_bytes"
+            break
+        rows.append(row)
+    session = JoinSession(settings.joins, settings.limits.cost_limit)
+    reception, now = Reception(settings.joins, is_replay=True), datetime.now(UTC)
+    tally = _Tally(index.last_block_stream(draft.subscription_id))
+    while rows:
+        if tally.tried and time.thread_time() > deadline:
+            cut_short = "limits.backtest_seconds"
+            break
+        tally.note(row := rows.pop())
+        with holding(row.size):
+            tally.add(session.join(index, reception.receive([_document(queries, row, row.document_id)], now)))
+    if not rows and (clock_us := session.state.clock_us) is not None:
+        while tally.add(session.advance(index, clock_us + 1, now, (), _STEP)) >= _STEP:
+            pass
+    name = draft.subscription_id
+    matched = [
+        row
+        for row in sorted(tally.notified.values(), key=attrgetter("number"), reverse=True)
+        if select is None or select(_document(queries, row, str(row.number)), [name])
+    ]
+    per_day: dict[date, tuple[int, int]] = {day: (count, 0) for day, count in reversed(tally.days.items())}
+    for row in matched:
+        tried, fitting = per_day[day := row.received_at.date()]
+        per_day[day] = (tried, fitting + 1)
+    return Backtest(
+        tally.tried, len(matched), tuple(queries.documents(numbers=[it.number for it in matched[:SHOWN]], limit=SHOWN)),
+        per_day, tally.since, cut_short, len(tally.undecided), tally.reason,
+        notifications=sum(tally.counts[row.number] for row in matched),
+        open_deadlines=session.state.pending(index, name, 0)[0] if index.has_deadlines else None,
+    )  # fmt: skip
+
+
+def _newest(queries: Queries, streams: Sequence[str | None]) -> Iterator[Any]:
+    """The documents of some streams that joins get, newest first."""
+    read = [None] if None in streams else set(streams)
+    rows = (history.newest_documents(queries.store, stream, queries.scope) for stream in read)
+    for row in heapq.merge(*rows, key=attrgetter("number"), reverse=True):
+        if not (prefix := prefix_in(row.stream)) or row.stream != prefix + NOTICES:
+            yield row
+
+
+def _document(queries: Queries, row: Any, name: str) -> Document:
+    payload = row.payload or history.payload_of(queries.store, row.number) or b""
+    return Document(name, payload, row.stream or None, row.timestamp, arrival=row.received_at)
+
+
+class _Tally:
+    """Counts documents and what they lead to. Notifications name documents of `stream`; None if of any."""
+
+    def __init__(self, stream: str | None) -> None:
+        self._stream = stream
+        self._rows: dict[str, Any] = {}
+        self.tried = 0
+        self.since: datetime | None = None
+        self.days: dict[date, int] = {}
+        self.notified: dict[int, Any] = {}
+        self.counts: dict[int, int] = {}
+        self.undecided: set[str | None] = set()
+        self.reason: str | None = None
+
+    def note(self, row: Any) -> None:
+        """Count the next document."""
+        self.tried, self.since = self.tried + 1, self.since or row.received_at
+        self.days[row.received_at.date()] = self.days.get(row.received_at.date(), 0) + 1
+        if self._stream in (None, row.stream):
+            self._rows[row.document_id] = row
+
+    def add(self, joined: Joined) -> int:
+        """Count notifications and dead letters; returns how many these and the derived documents are."""
+        for each in joined.notifications:
+            if (row := self._rows.get(each.document_id)) is not None:
+                self.notified[row.number] = row
+                self.counts[row.number] = self.counts.get(row.number, 0) + 1
+        for letter in joined.dead_letters:
+            self.undecided.add(letter.document_id)
+            self.reason = letter.message
+        return len(joined.notifications) + len(joined.dead_letters) + len(joined.derived)

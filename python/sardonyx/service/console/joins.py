@@ -1,0 +1,50 @@
+"""The part of a join's page that explains it with stored documents."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sardonyx.errors import SardonyxError
+from sardonyx.explanation import Explanation
+from sardonyx.model import Subscription
+from sardonyx.service.accounts.account import Account
+from sardonyx.service.accounts.backtesting import alone, holding
+from sardonyx.store.documents import is_storable
+
+__all__ = ["JoinQuestion", "ask"]
+
+
+@dataclass(slots=True)
+class JoinQuestion:
+    """A document id for each block of a join, and what they come to."""
+
+    blocks: list[tuple[str, str]]
+    """Each block with the id that was typed for it."""
+    explanation: Explanation | None = None
+    error: str | None = None
+
+
+def _number(account: Account, stream: str | None, document_id: str) -> int | None:
+    streams = [stream] if stream is not None else ["", *account.stored_streams()]
+    numbers = (account.document_number(each, document_id) for each in streams if is_storable(document_id))
+    return next(filter(None, numbers), None)
+
+
+def ask(account: Account, subscription: Subscription, document_ids: Sequence[str]) -> JoinQuestion:
+    """Explain a registered join with the documents of some ids, if any are given. Raises `SubscriptionError`."""
+    outline = alone(account, subscription).index.join_outline(subscription.subscription_id)
+    assert outline is not None
+    names = [each for each in document_ids if each][: len(outline["blocks"])]
+    question = JoinQuestion(list(zip(outline["blocks"], [*names, *[""] * len(outline["blocks"])], strict=False)))
+    numbers = [_number(account, *each) for each in zip(outline["streams"], names, strict=False)]
+    if None in numbers:
+        question.error = f"No document {names[numbers.index(None)]!r} is stored in the stream of its block."
+    elif numbers:
+        first, *others = filter(None, numbers)
+        try:
+            with holding(account.stored_bytes([first, *others])):
+                question.explanation = account.explain(subscription.subscription_id, first, *others)
+        except SardonyxError as error:
+            question.error = str(error)
+    return question

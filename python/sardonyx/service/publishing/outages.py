@@ -1,0 +1,100 @@
+"""`Outages`: when the service or a source has not brought documents, so that this is not taken for silence."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import NamedTuple
+
+from sardonyx.store.details import Outage
+from sardonyx.store.uptime import Origin
+
+__all__ = ["Outages", "Progress", "seen_by"]
+
+_KEPT = 100
+"""Outages of one origin; beyond that, the oldest two become one."""
+_KEPT_FOR = timedelta(days=400)
+
+
+class Progress(NamedTuple):
+    """How far a source has been read, for one of its streams."""
+
+    source: str
+    stream: str | None
+    """None if it may bring documents of every stream."""
+    read_up_to: datetime | None
+    """All that the source had at this time is published. None while it fails, and until it has first caught up."""
+    outage: Outage | None = None
+    """What is wrong with it now."""
+    is_starting: bool = False
+    """Whether the outage is only the usual time that a source needs after a start, which is not remembered."""
+
+
+class Outages:
+    """Past and present outages. For the publishing thread; `progress` and `lasting` are thread-safe."""
+
+    def __init__(self) -> None:
+        self.progress: Callable[[], Sequence[Progress]] = tuple
+        """Tells how the sources fare now."""
+        self._known: dict[Origin, list[Outage]] = {}
+        self._unsaved: set[Origin] = set()
+
+    def resume(self, stored: Mapping[Origin, Sequence[Outage]], now: datetime) -> None:
+        """Take over what earlier runs have stored. The outages that still lasted end now."""
+        for origin, own in stored.items():
+            self._known[origin] = [
+                replace(it, until=it.until or now) for it in own if now - (it.until or now) < _KEPT_FOR
+            ]
+            if self._known[origin] != own:
+                self._unsaved.add(origin)
+
+    def add(self, outage: Outage) -> None:
+        """Remember an outage, as part of the previous one of its origin if the two overlap."""
+        own = self._known.setdefault(origin := (outage.source, outage.stream), [])
+        if own and (own[-1].until is None or outage.since <= own[-1].until):
+            cause = "failing" if own[-1].cause == "failing" else outage.cause
+            outage = replace(outage, cause=cause, since=min(outage.since, own[-1].since))
+            if outage == own[-1]:
+                return
+            own.pop()
+        own.append(outage)
+        if len(own) > _KEPT:
+            own[:2] = [replace(own[1], since=own[0].since)]
+        self._unsaved.add(origin)
+
+    def follow(self, progress: Sequence[Progress], now: datetime) -> None:
+        """Begin and end the outages of sources."""
+        lasting = {(each.source, each.stream) for each in progress if each.outage is not None}
+        for each in progress:
+            if each.outage is not None and not each.is_starting:
+                self.add(each.outage)
+            elif (origin := (each.source, each.stream)) not in lasting:
+                own = self._known.get(origin)
+                if own and own[-1].until is None:
+                    self.add(replace(own[-1], until=now))
+
+    def lasting(self) -> list[Outage]:
+        """The outages of sources that last now."""
+        return [each.outage for each in self.progress() if each.outage is not None]
+
+    def all(self) -> list[Outage]:
+        """The outages that last, and then the others, newest first."""
+        lasting = self.lasting()
+        origins = {(each.source, each.stream) for each in lasting}
+        past = (it for origin, own in self._known.items() for it in own if it.until or origin not in origins)
+        return [*lasting, *sorted(past, key=lambda each: each.since, reverse=True)]
+
+    def unsaved(self) -> dict[Origin, list[Outage]]:
+        """The outages of the origins that have changed since `mark_saved`."""
+        return {origin: self._known[origin] for origin in self._unsaved}
+
+    def mark_saved(self) -> None:
+        """Note that the store has all outages."""
+        self._unsaved = set()
+
+
+def seen_by(outages: Sequence[Outage], streams: Collection[str] | None, *, is_tenant: bool) -> Iterator[Outage]:
+    """The outages that concern some streams, or all streams. The names of sources are not for tenants."""
+    own = (each for each in outages if streams is None or each.stream is None or each.stream in streams)
+    return iter(dict.fromkeys(replace(each, source=None) for each in own)) if is_tenant else own

@@ -1,0 +1,203 @@
+"""`Timekeeper`: lets the time of joins pass while no document arrives, but not during an outage."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+from sardonyx.joins.idle import Idle, Uptime
+from sardonyx.model import from_microseconds, to_microseconds
+from sardonyx.service.clock import Clock
+from sardonyx.service.publishing.deadlines import Deadlines
+from sardonyx.service.publishing.outages import Outages, Progress, seen_by
+from sardonyx.settings import JoinSettings, microseconds
+from sardonyx.store import Store, uptime
+from sardonyx.store.details import Outage
+from sardonyx.store.join_state import tenant_key
+
+__all__ = ["Due", "OpenDeadlines", "Pending", "Timekeeper"]
+
+Due = tuple[str, int, Sequence[str]]
+"""An owner, a time before which its deadlines may fire, and the streams that are held."""
+
+_LEAST_GAP = timedelta(seconds=5)
+"""A pause of the service counts as downtime if it is longer than this and than `grace`."""
+_HEARTBEAT_US = (1_000_000, 60_000_000)
+"""The least and the most uptime between two heartbeats, and so the most that a crash delays a deadline by."""
+_LAST_US = to_microseconds(datetime(9999, 1, 1, tzinfo=UTC))
+
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """An open deadline of a subscription."""
+
+    documents: tuple[str, ...]
+    """The ids of the documents that have opened it."""
+    due: datetime
+    """When it is due, in the time of the documents."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenDeadlines:
+    """What waits for time to pass, for an account or for one subscription."""
+
+    open: int
+    """How many deadlines are open."""
+    next_due: datetime | None
+    """When the first is due, in the time of the documents."""
+    held: tuple[Outage, ...]
+    """Why time does not pass now, for some of the streams."""
+    pending: tuple[Pending, ...] = ()
+    """For a subscription, the first deadlines."""
+
+
+class Timekeeper:
+    """Applies the rule of `sardonyx.joins.idle` to each owner of joins. For the publishing thread, except `state_of`.
+
+    While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near.
+    """
+
+    def __init__(self, store: Store, deadlines: Deadlines, settings: JoinSettings, clock: Clock) -> None:
+        self._store, self._deadlines, self._settings, self._clock = store, deadlines, settings, clock
+        self.outages = Outages()
+        self._longest_gap = max(settings.grace, _LEAST_GAP)
+        self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap)), 0
+        self._running_at: datetime | None = None
+        """The time of the last tick; None before `start`."""
+        self._is_interrupted = False
+        self._idle: dict[str, Idle] = {}
+        self._saved: dict[str, Idle] = {}
+
+    def start(self) -> None:
+        """Go on where the last service of the store ended. The time since then was downtime."""
+        beat, now = uptime.load(self._store), self._clock.now()
+        self._uptime, self._saved_us = Uptime(microseconds(self._longest_gap), beat.total_us), beat.total_us
+        self._uptime.tick(to_microseconds(now))
+        self._idle, self._saved, self._running_at = dict(beat.idle), dict(beat.idle), now
+        self._deadlines.measure([owner for owner, _ in self._deadlines.brokers()])
+        self.outages.resume(beat.outages, now)
+        if beat.running_at is not None and beat.running_at < now and self._deadlines.is_used:
+            self.outages.add(Outage("down", beat.running_at, now))
+
+    def rest(self) -> None:
+        """In place of `tick` while no join needs time to pass. Any thread may call it, but not during a tick."""
+        self._uptime.pause()
+        self._running_at, self._is_interrupted = self._clock.now(), False
+
+    def interrupt(self) -> None:
+        """Note that documents cannot be published now: the time since the last tick is downtime."""
+        self._uptime.pause()
+        self._is_interrupted = True
+
+    def _downtime(self, now: datetime) -> list[Outage]:
+        """The downtime since the last tick, if there has been any."""
+        since = self._running_at
+        is_down = since is not None and (self._is_interrupted or now - since > self._longest_gap)
+        return [Outage("down", since, now)] if since is not None and is_down else []
+
+    def all_outages(self) -> list[Outage]:
+        """All outages up to now, the newest first."""
+        return [*self._downtime(self._clock.now()), *self.outages.all()]
+
+    def tick(self, now: datetime, progress: Sequence[Progress]) -> list[Due]:
+        """Count the time up to `now`, when the sources had this progress; returns what may be due."""
+        for outage in self._downtime(now):
+            self.outages.add(outage)
+        self._uptime.tick(to_microseconds(now))
+        self._running_at, self._is_interrupted = now, False
+        self.outages.follow(progress, now)
+        lags, total_us = _lags(progress, now), self._uptime.total_us
+        due: list[Due] = []
+        for owner, broker in self._deadlines.brokers():
+            state, key = broker._session.state, tenant_key(owner)
+            idle = self._idle[key] = self._idle.get(key, Idle()).seeing(state.clock_us, total_us)
+            time_us, next_us = idle.time_us(self._settings, total_us), state.next_deadline_us
+            if time_us is not None and next_us is not None:
+                for lag_us, held in _horizons(lags, self._deadlines.readable(owner)) if next_us < time_us else ():
+                    if next_us < time_us - lag_us:
+                        due.append((owner, time_us - lag_us, held))
+        return due
+
+    def heartbeat(self, *, is_last: bool = False) -> None:
+        """Save the uptime if that is due, and the outages if they have changed."""
+        if self._running_at is None:
+            return
+        (least_us, most_us), total_us = _HEARTBEAT_US, self._uptime.total_us
+        changed, intervals = {}, []
+        for owner, broker in self._deadlines.brokers():
+            idle, next_us = self._idle.get(key := tenant_key(owner), Idle()), broker._session.state.next_deadline_us
+            if next_us is not None and (time_us := idle.time_us(self._settings, total_us)) is not None:
+                intervals.append(
+                    most_us if next_us < time_us else min(max((next_us - time_us) // 10, least_us), most_us)
+                )
+                if idle != self._saved.get(key):
+                    changed[key] = idle
+        outages = self.outages.unsaved()
+        if is_last or outages or (intervals and total_us - self._saved_us >= min(intervals)):
+            uptime.save(self._store, uptime.Heartbeat(total_us, self._running_at, changed, outages))
+            self._saved_us = total_us
+            self._saved |= changed
+            self.outages.mark_saved()
+
+    def state_of(self, owner: str) -> OpenDeadlines:
+        """The open deadlines of a tenant; for the operator, those of all. Thread-safe."""
+        own = self._deadlines.broker(owner) if owner else None
+        brokers = [broker for _, broker in self._deadlines.brokers()] if not owner else [own] if own else []
+        states = [broker._session.state for broker in brokers]
+        first_us = min((due for each in states if (due := each.next_deadline_us) is not None), default=None)
+        held = self._held(owner, self._deadlines.readable(owner)) if states else ()
+        count = sum(each.stats()["join_deadlines"] for each in states)
+        return OpenDeadlines(count, None if first_us is None else _moment(first_us), held)
+
+    def state_of_subscription(self, subscription_id: str, limit: int) -> OpenDeadlines | None:
+        """The open deadlines of a join, by its stored id; None if it needs no time to pass. Thread-safe; it blocks."""
+        if (found := self._deadlines.find(subscription_id)) is None:
+            return None
+        owner, broker, _ = found
+        count, first = broker._session.state.pending(broker.index, subscription_id, limit)
+        pending = tuple(Pending(tuple(documents), _moment(due_us)) for documents, due_us in first)
+        held = self._held(owner, self._deadlines.streams_of(subscription_id))
+        return OpenDeadlines(count, pending[0].due if pending else None, held, pending)
+
+    def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
+        outages = [each.outage for each in self.outages.progress() if each.outage is not None and _holds(each)]
+        return tuple(seen_by(outages, streams, is_tenant=bool(owner)))
+
+    def held_streams(self) -> dict[tuple[str, ...], bool]:
+        """For each stream with a source and each cause, whether time is held; the empty one is all. Thread-safe."""
+        held = {(each.stream, each.cause) for each in self._held("", None)} if self._deadlines.is_used else ()
+        streams = {each.stream for each in self.outages.progress()}
+        return {(name or "", cause): (name, cause) in held for name in streams for cause in ("failing", "backlog")}
+
+
+def _holds(progress: Progress) -> bool:
+    """A poll in which only some entries fail holds nothing: one broken link would stop time for good."""
+    return progress.read_up_to is None or (progress.outage is not None and progress.outage.cause == "backlog")
+
+
+def _moment(time_us: int) -> datetime:
+    return from_microseconds(min(time_us, _LAST_US))
+
+
+def _lags(progress: Sequence[Progress], now: datetime) -> dict[str | None, int | None]:
+    """By stream, for how long its sources may have had documents that are unread; None if that is unknown."""
+    lags: dict[str | None, int | None] = {None: 0}
+    for each in progress:
+        known = lags.get(each.stream, 0)
+        is_unknown = known is None or each.read_up_to is None
+        lags[each.stream] = None if is_unknown else max(known or 0, microseconds(now - (each.read_up_to or now)))
+    return lags
+
+
+def _horizons(lags: dict[str | None, int | None], streams: Collection[str] | None) -> Iterator[tuple[int, list[str]]]:
+    """Each lag at which time can pass for some of the streams, with the others; the longest lag first.
+
+    >>> list(_horizons({None: 1, "feed": 60, "topic": 5, "broken": None}, None))
+    [(60, ['broken']), (5, ['broken', 'feed']), (1, ['broken', 'feed', 'topic'])]
+    """
+    if (least := lags[None]) is None:
+        return
+    own = {name: lag for name, lag in lags.items() if name is not None and (streams is None or name in streams)}
+    for level in sorted({least, *(lag for lag in own.values() if lag is not None and lag > least)}, reverse=True):
+        yield level, sorted(name for name, lag in own.items() if lag is None or lag > level)

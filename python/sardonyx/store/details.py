@@ -1,0 +1,88 @@
+"""What the log keeps of a notification that was made because time passed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Literal
+
+from pydantic import TypeAdapter
+
+from sardonyx.model import DeadLetter, Notification
+
+__all__ = ["Details", "Outage", "OutageCause", "plain_details"]
+
+OutageCause = Literal["down", "failing", "backlog"]
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """A time in which documents may not have reached the service."""
+
+    cause: OutageCause
+    """`down` for the service itself; a source is `failing`, or has a `backlog`."""
+    since: datetime
+    """The last time at which all was known to be well."""
+    until: datetime | None = None
+    """The first such time afterwards; None while the outage lasts."""
+    source: str | None = None
+    """The name of the source. Tenants are not told."""
+    stream: str | None = None
+    """The stream of the source; None if it may concern every stream."""
+
+    def __str__(self) -> str:
+        """A sentence for people.
+
+        >>> print(Outage("failing", datetime(2026, 5, 1, 9), stream="shop"))
+        A source of the stream shop has been failing since 2026-05-01 09:00:00 UTC.
+        """
+        who = "A source" if self.source is None else f"The source {self.source}"
+        who = "The service" if self.cause == "down" else f"{who} of the stream {self.stream}" if self.stream else who
+        since = f"{self.since:%Y-%m-%d %H:%M:%S}"
+        if self.until is None:
+            state = "has had unread documents" if self.cause == "backlog" else f"has been {self.cause}"
+            return f"{who} {state} since {since} UTC."
+        state = "had unread documents" if self.cause == "backlog" else f"was {self.cause}"
+        return f"{who} {state} between {since} and {self.until:%Y-%m-%d %H:%M:%S} UTC."
+
+
+@dataclass(frozen=True, slots=True)
+class Details:
+    """What happened, for an absence, a total, or a `NEXT` pair that has waited for the watermark."""
+
+    kind: Literal["match", "absence", "total"]
+    """As `Notification.kind`."""
+    due: datetime | None = None
+    """As `Notification.due`."""
+    summary: str | None = None
+    """One line for people."""
+    window_seconds: float | None = None
+    """The window; None for `INF`."""
+    key: Mapping[str, str] | None = None
+    """The key of a total with the default result, by variable."""
+    total: str | None = None
+    """Its total."""
+    outages: tuple[Outage, ...] = ()
+    """The newest outages during the window of an absence: the awaited document may exist after all."""
+    document: int | None = None
+    """The number of the notification's document, which retention may delete before the notification."""
+    stream: str | None = None
+    """The stream of that document, as it is stored."""
+
+    def json(self) -> str:
+        """The text that the column `notification.details` holds."""
+        return _DETAILS.dump_json(self, exclude_defaults=True).decode()
+
+    @staticmethod
+    def of(text: str) -> Details:
+        """The inverse of `json`."""
+        return _DETAILS.validate_json(text)
+
+
+_DETAILS = TypeAdapter(Details)
+
+
+def plain_details(found: Sequence[Notification], _letters: list[DeadLetter]) -> Mapping[str, Details | None]:
+    """By notification id, the details that absences and totals state themselves."""
+    return {each.notification_id: Details(each.kind, each.due) for each in found if each.kind != "match"}

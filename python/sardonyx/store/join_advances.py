@@ -1,0 +1,92 @@
+"""The log of advances: when joins were told that time has passed. Replaying it with the documents gives their state."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+import sqlalchemy as sa
+
+from sardonyx.store import tables
+from sardonyx.store.db.database import Database
+
+__all__ = ["Advance", "Logged", "after", "delete_old", "last", "last_in", "write"]
+
+_PAGE_ROWS = 500
+_advance, _document = tables.join_advance.c, tables.document.c
+
+
+class Advance(NamedTuple):
+    """Some equal calls of `JoinSession.advance`."""
+
+    tenant: str
+    """Whose joins it concerns; empty for the operator."""
+    time_us: int
+    held: Sequence[str]
+    most: int
+    """The `limit` of each call."""
+    advanced_at: datetime
+    calls: int = 1
+
+
+class Logged(NamedTuple):
+    """An advance with its place."""
+
+    number: int
+    document: int
+    """The number of the last document before it."""
+    advance: Advance
+
+
+def write(connection: sa.Connection, advances: Sequence[Advance], next_document: int | None) -> None:
+    """Log advances before a document that this transaction has stored; with None, after all documents."""
+    newest = sa.select(sa.func.coalesce(sa.func.max(_document.number), 0))
+    document = connection.scalar(newest) if next_document is None else next_document - 1
+    rows = [
+        {**each._asdict(), "held": json.dumps(each.held), "document": document, "number": number}
+        for number, each in enumerate(advances, last_in(connection) + 1)
+    ]
+    connection.execute(sa.insert(tables.join_advance), rows)
+
+
+def last(database: Database) -> int:
+    """The number of the newest advance; 0 if there is none."""
+    with database.reading() as connection:
+        return last_in(connection)
+
+
+def last_in(connection: sa.Connection) -> int:
+    """As `last`, inside a transaction."""
+    return int(connection.scalar(sa.select(sa.func.max(_advance.number))) or 0)
+
+
+def after(database: Database, number: int, document: int, tenants: Collection[str]) -> Iterator[Logged]:
+    """The advances of some tenants after a number that did not precede a document, oldest first."""
+    asked = tables.join_advance.select().where(_advance.document >= document).order_by(_advance.number)
+    if len(tenants) <= _PAGE_ROWS:
+        asked = asked.where(_advance.tenant.in_(tenants))
+    while True:
+        with database.reading() as connection:
+            rows = connection.execute(asked.where(_advance.number > number).limit(_PAGE_ROWS)).all()
+        for row in (each for each in rows if each.tenant in tenants):
+            advance = Advance(row.tenant, row.time_us, json.loads(row.held), row.most, row.advanced_at, row.calls)
+            yield Logged(row.number, row.document, advance)
+        if len(rows) < _PAGE_ROWS:
+            return
+        number = rows[-1].number
+
+
+def delete_old(database: Database, before: datetime) -> None:
+    """Delete the advances before a time that no stored document precedes; a rebuild needs the others.
+
+    The newest stays, since the numbers go on from it.
+    """
+    with database.reading() as connection:
+        oldest, newest = connection.scalar(sa.select(sa.func.min(_document.number))), last_in(connection)
+    is_old = (_advance.number < newest) & (_advance.advanced_at < before)
+    is_old = is_old if oldest is None else is_old & (_advance.document < oldest)
+    if newest:
+        with database.writing() as connection:
+            connection.execute(sa.delete(tables.join_advance).where(is_old))
