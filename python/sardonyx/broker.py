@@ -616,6 +616,13 @@ class Broker(OldBroker):
         their published results. A time without a zone is in UTC. The watermark does not move: a document behind `time`
         is still accepted, and retracts nothing. Nothing is reported twice. Other threads may publish meanwhile. Raises
         `TypeError` if `time` is no `datetime`.
+
+        >>> broker = Broker()
+        >>> broker.register("unshipped", "/order[id->a] NOT FOLLOWED BY{a = b, 2 d} /ship[order->b]", language="xscl")
+        >>> len(broker.publish(Document("o1", "<order><id>7</id></order>", timestamp=datetime(2026, 5, 1))))
+        0
+        >>> [(n.kind, n.document_id, str(n.due)) for n in broker.advance(datetime(2026, 5, 4))]
+        [('absence', 'o1', '2026-05-03 00:00:00+00:00')]
         """
         notifications: list[Notification] = []
         letters: list[DeadLetter] = []
