@@ -512,8 +512,14 @@ class JoinPlan:
         refuses_undated: bool,
         clock_us: int | None,
         segments: list[JoinSegment] | None,
+        fired: dict[str, int] | None,
+        advance_us: int | None,
+        void: bytes,
     ) -> JoinBucket:
-        """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table."""
+        """Start a bucket on its concatenated parcels (uint8); `segments` is None for a table.
+
+        `clock_us`, `fired` and the sorted `void` marks are from the batch before, or from a first pass over the table.
+        """
     def merge(self, segments: list[JoinSegment], is_serial: bool, watermark_us: int, void: bytes) -> Any:
         """One segment with what is still needed of these and has no `void` mark, if anything."""
     def carry(self, settings: JoinState, segment: JoinSegment, moved: list[str], watermark_us: int, void: bytes) -> Any:
@@ -531,7 +537,7 @@ class JoinBucket:
         An outcome is what `JoinState.hear` gives, with the `marks` of each notification.
         """
     def finish(self) -> dict[str, Any]:
-        """The new `segment`, `clock_us`, `hot_keys`, `void` marks and counters."""
+        """The new `segment`, `clock_us`, `fired`, `hot_keys`, `void` and `tentative` marks, deadlines and counters."""
 
 def join_in_step(
     states: Sequence[tuple[JoinState, Index]],

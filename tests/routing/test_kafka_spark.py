@@ -197,3 +197,30 @@ def test_an_idle_site_keeps_its_offsets(cluster: tuple[str, kafka.Line], tmp_pat
     os.killpg(process.pid, signal.SIGCONT)
     routed("3")
     assert sites.matched("a") == list("123"), sites.errors()
+
+
+@pytest.mark.soak
+def test_an_idle_site_reports_absences_after_it_was_killed(cluster: tuple[str, kafka.Line], tmp_path: Path) -> None:
+    sites, on_spark = Sites(tmp_path, cluster[0], [("a", "a")]), ("--spark", str(tmp_path / "state"))
+    unshipped = Subscription("unshipped", "/order[sku->a] NOT FOLLOWED BY{a = b, 5 s} /ship[sku->b]", language="xscl")
+    sites.register("a", ("all", "/*"), unshipped)
+    orders = [Document(f"o{n}", f"<order><sku>{n}</sku></order>".encode(), timestamp=NOON) for n in range(3)]
+    ship = Document("s1", b"<ship><sku>1</sku></ship>", timestamp=NOON + timedelta(seconds=1))
+    single = Broker()
+    single.register_many([unshipped])
+    single.publish_many([*orders, ship])
+    expected = [(one.notification_id, one.kind, one.due) for one in single.advance(NOON + timedelta(hours=1))]
+
+    def absences() -> list[tuple[str, str, datetime]]:
+        found = (one for one in sites.read("a") if one["subscription_id"] == "unshipped")
+        return sorted((one["notification_id"], one["kind"], datetime.fromisoformat(one["due"])) for one in found)
+
+    sites.publish("a", orders, timestamp=NOON.isoformat())
+    process = sites.start("a", *on_spark)
+    until(lambda: len(sites.matched("a")) == 3, "the orders", 600)
+    os.killpg(process.pid, signal.SIGKILL)
+    sites.publish("a", [ship], timestamp=(NOON + timedelta(seconds=1)).isoformat())
+    process = sites.start("a", *on_spark)
+    until(lambda: bool(absences()) or process.poll() is not None, "the absences", 600)
+    assert absences() == sorted(expected), sites.errors()
+    assert len(expected) == 2

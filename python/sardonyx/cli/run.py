@@ -124,6 +124,7 @@ def _options(whose: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     help="Where joins run. A stream continues as it began.  [default: executors; driver for a stream]",
 )
 @common.ARRIVAL
+@common.UNTIL
 @click.option("--cores", type=click.IntRange(1), help="Parallel tasks, in a local session.  [default: 2]")
 @click.option("--json", "as_json", is_flag=True, help="A report of each batch, as JSON lines on standard output.")
 @click.pass_context
@@ -201,7 +202,7 @@ def read_settings(file: Path | None, given: Mapping[str, Any]) -> dict[str, Any]
             if "options" in own:
                 own["options"] = {**(of_file.get("options") or {}), **own["options"]}
             settings[part] = {**of_file, **own}
-    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "cores"):
+    for name in ("subscriptions", "dtd", "checkpoint", "trigger", "joins_on", "arrival", "until", "cores"):
         if given.get(name) is not None:
             settings[name] = given[name]
     flags = ("allow_state_loss", "allow_empty_subscriptions", "prefilter")
@@ -307,4 +308,6 @@ def counted(counts: Mapping[str, int]) -> str:
         parts.append(common.counted(unread, "field error"))
     if oversized := counts.get("oversized_records"):
         parts.append(f"{common.counted(oversized, 'result')} too large for Kafka")
+    if still_open := counts.get("open_deadlines"):
+        parts.append(f"{common.counted(still_open, 'deadline')} still open")
     return ", ".join(parts)

@@ -19,6 +19,7 @@ from sardonyx.spark.inputs.listing import ANY_FILE_AGE
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import _below, source_documents
 from sardonyx.spark.pipeline.settings import PipelineSettings
+from sardonyx.spark.streams.logs import SparkLogs
 from sardonyx.system.locations import uri_scheme
 from sardonyx.system.storage import Location, open_folder
 
@@ -43,14 +44,15 @@ def empty_documents(
     limits: Any = None, dated: Collection[str] = (),  # noqa: ARG001
 ) -> DataFrame | None:  # fmt: skip
     """The empty files of a micro-batch, which Spark logs in its checkpoint and then skips."""
+    logs = SparkLogs(open_folder(checkpoint, "checkpoint", spark))
 
-    def log(name: str, number: int) -> list[Any]:
-        folder = open_folder(checkpoint, "checkpoint", spark) / name
+    def log(number: int) -> list[Any]:
+        folder = logs.folder / "sources" / "0"
         content = folder.read_plain(str(number)) or folder.read_plain(f"{number}.compact") or b""
         return [json.loads(line) for line in content.splitlines()[1:]]
 
-    start, end = (log("offsets", n)[1]["logOffset"] + 1 if n >= 0 else 0 for n in (batch_id - 1, batch_id))
-    files = (file["path"] for n in range(start, end) for file in log("sources/0", n) if file["batchId"] == n)
+    start, end = (logs.file_offset(n) + 1 for n in (batch_id - 1, batch_id))
+    files = (file["path"] for n in range(start, end) for file in log(n) if file["batchId"] == n)
     return _empty(spark, source, files)
 
 

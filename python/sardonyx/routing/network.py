@@ -144,8 +144,9 @@ class Network:
                     carried = (Received(*record[1:], 0, number, None, here) for number, record in enumerate(link))
                     waiting.append((neighbour, arrivals(carried, neighbour, {})[0]))
             for value in _values(records, "notifications"):
+                due = datetime.fromisoformat(value["due"]) if "due" in value else None
                 notifications.setdefault(here, []).append(
-                    Notification(**{**value, "documents": tuple(value["documents"])})
+                    Notification(**{**value, "documents": tuple(value["documents"]), "due": due})
                 )
             for value in _values(records, "dead-letters"):
                 error = value.pop("error")

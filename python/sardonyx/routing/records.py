@@ -129,9 +129,10 @@ def notification(news: Notification) -> Record:
     """A notification as JSON; there may be many, and most differ in their ids only."""
     documents = ", ".join(map(_quoted, news.documents))
     result = "null" if news.result is None else _quoted(news.result)
+    timed = "" if news.due is None else f', "kind": "{news.kind}", "due": "{news.due.isoformat()}"'
     value = (
         f'{{"notification_id": "{news.notification_id}", "document_id": {_quoted(news.document_id)}, '
-        f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]}}'
+        f'"subscription_id": {_quoted(news.subscription_id)}, "result": {result}, "documents": [{documents}]{timed}}}'
     )
     return Record("notifications", news.notification_id.encode(), value.encode())
 

@@ -8,7 +8,18 @@ from pyspark.sql.types import ArrayType, BinaryType, DataType, LongType, StringT
 
 from sardonyx.fields import Fields
 
-__all__ = ["FIELD_ERRORS", "JOINED", "MATCHES", "REASON", "WITNESSES", "arrow_type", "field_types", "matches_type"]
+__all__ = [
+    "FIELD_ERRORS",
+    "JOINED",
+    "JOINED_WITH_KIND",
+    "KIND_AND_DUE",
+    "MATCHES",
+    "REASON",
+    "WITNESSES",
+    "arrow_type",
+    "field_types",
+    "matches_type",
+]
 
 _STRING, _LONG = StringType(), LongType()
 _ARROW_TYPES: dict[DataType, pa.DataType] = {
@@ -77,6 +88,12 @@ FIELD_ERRORS = ArrayType(_struct(*((name, _STRING) for name in ("field", "value"
 JOINED = _struct(("document_id", _STRING), *_NOTIFICATION, ("document_ids", ArrayType(_STRING)), ("error", REASON))
 """The rows that joins give: notifications, with the documents that were joined in `document_ids` and the last of them
 in `document_id`; and documents that could not be joined, with the `error`, which is null elsewhere."""
+
+KIND_AND_DUE = _struct(("kind", _STRING), ("due", types.TimestampType()))
+"""`Notification.kind` and `Notification.due`; both are null in a row with an `error`."""
+
+JOINED_WITH_KIND = StructType([*JOINED, *KIND_AND_DUE])
+"""The rows that joins give where subscriptions have deadlines."""
 
 WITNESSES = _struct(("timestamp_us", _LONG), ("witnesses", BinaryType()), ("errors", _UNDECIDED))
 """What a document has to join with, as the core writes it, and what went wrong on the way."""

@@ -13,7 +13,7 @@ use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::{PyBytes, PyDict};
-use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Plan, Segment, Traced, carry, route};
+use sardonyx_core::join::buckets::{Batch, Bucket, Bytes, Fired, Plan, Segment, Traced, carry, route};
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -37,6 +37,29 @@ fn segments_of(segments: &[Py<JoinSegment>]) -> Vec<Segment> {
 /// Marks travel as little-endian words.
 fn marks_of(bytes: &[u8]) -> Vec<u64> {
     bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect()
+}
+
+/// A [`Fired`] as a dictionary, which streams store.
+#[derive(FromPyObject, IntoPyObject)]
+#[pyo3(from_item_all)]
+struct FiredItems {
+    done_us: i64,
+    certain_us: i64,
+    rung_us: i64,
+    mark: u64,
+    epoch: u64,
+}
+
+impl From<FiredItems> for Fired {
+    fn from(FiredItems { done_us, certain_us, rung_us, mark, epoch }: FiredItems) -> Fired {
+        Fired { done: done_us, certain: certain_us, rung: rung_us, mark, epoch }
+    }
+}
+
+impl From<Fired> for FiredItems {
+    fn from(Fired { done, certain, rung, mark, epoch }: Fired) -> FiredItems {
+        FiredItems { done_us: done, certain_us: certain, rung_us: rung, mark, epoch }
+    }
 }
 
 /// An immutable part of one bucket's state.
@@ -153,11 +176,24 @@ impl JoinPlan {
         refuses_undated: bool,
         clock_us: Option<i64>,
         segments: Option<Vec<Py<JoinSegment>>>,
+        fired: Option<FiredItems>,
+        advance_us: Option<i64>,
+        void: &[u8],
     ) -> PyResult<JoinBucket> {
         let (parcels, segments) = (shared(parcels)?, segments.as_deref().map(segments_of));
         let (buckets, output_bytes) = (buckets.get(), self.output_bytes);
-        let batch =
-            Batch { number, buckets, arrival: arrival_us, output_bytes, clock: clock_us, segments, refuses_undated };
+        let batch = Batch {
+            number,
+            buckets,
+            arrival: arrival_us,
+            output_bytes,
+            clock: clock_us,
+            segments,
+            refuses_undated,
+            fired: fired.map(Fired::from),
+            advance: advance_us,
+            void: marks_of(void),
+        };
         let bucket = || Bucket::new(self.plan.clone(), settings.session.settings(), batch, parcels).map_err(malformed);
         Ok(JoinBucket(Some(work(py, bucket)?)))
     }
@@ -214,12 +250,7 @@ impl JoinBucket {
                 Ok((outcome_tables(outcome, ErrorTable::default())?, marks))
             };
             let outcomes = [("unique", tables(chunk.unique)?), ("repeated", tables(chunk.repeated)?)];
-            Ok(Some((
-                StringArray::from_iter_values(chunk.ids),
-                UInt64Array::from(chunk.marks),
-                chunk.undated,
-                outcomes,
-            )))
+            Ok(Some((StringArray::from_iter(chunk.ids), UInt64Array::from(chunk.marks), chunk.undated, outcomes)))
         })?;
         let Some((ids, marks, undated, outcomes)) = chunk else { return Ok(None) };
         let dict = PyDict::new(py);
@@ -239,6 +270,11 @@ impl JoinBucket {
         let dict = PyDict::new(py);
         dict.set_item("segment", buffer(py, summary.segment)?)?;
         dict.set_item("clock_us", summary.clock)?;
+        dict.set_item("fired", summary.fired.map(FiredItems::from))?;
+        let tentative: Vec<u8> = summary.fired.into_iter().flat_map(|fired| fired.mark.to_le_bytes()).collect();
+        dict.set_item("tentative", PyBytes::new(py, &tentative))?;
+        dict.set_item("next_deadline_us", summary.next_deadline)?;
+        dict.set_item("open_deadlines", summary.open_deadlines)?;
         dict.set_item("documents", summary.documents)?;
         dict.set_item("late_documents", summary.late)?;
         dict.set_item("repetitions", summary.repetitions)?;

@@ -5,17 +5,18 @@ import time
 from collections import Counter, defaultdict
 from copy import deepcopy
 from dataclasses import replace
+from datetime import UTC
 from random import Random
 from types import SimpleNamespace
 
 import pyarrow as pa
 
 from sardonyx import Broker, BrokerSettings, Limits, _core
-from sardonyx.model import to_microseconds
+from sardonyx.model import from_microseconds, to_microseconds
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets import task as stages
-from sardonyx.spark.joins.buckets.results import repairs_left, void_marks
+from sardonyx.spark.joins.buckets.results import must_fire_again, next_deadline, repairs_left, void_marks
 from sardonyx.spark.joins.buckets.segments import BucketState
 
 
@@ -26,8 +27,12 @@ def table_of(documents):
     return pa.table(list(zip(*rows, strict=True)), schema=schema)
 
 
+def _timed(kind, due):
+    return () if due is None and kind == "match" else (kind, to_microseconds(due.astimezone(UTC)))
+
+
 def counted(rows):
-    """Rows of `schemas.JOINED`, as `Oracle.publish` gives them."""
+    """Rows of `schemas.JOINED`, with or without `kind` and `due`, as `Oracle.publish` gives them."""
     return Counter(
         (row["document_id"], row["subscription_id"], row["error"]["kind"], row["error"]["message"])
         if row["error"]
@@ -37,6 +42,7 @@ def counted(rows):
             row["notification_id"],
             row["result"],
             *(row["document_ids"] or ()),
+            *_timed(row.get("kind", "match"), row.get("due")),
         )
         for row in rows
     )
@@ -54,10 +60,26 @@ class Oracle:
         self.subscriptions = subscriptions
 
     def publish(self, documents, with_filters=False):
-        self.report = report = self.broker.publish_many(documents, together=True)
         given = {document.document_id for document in documents}
+        return self._counted(self.broker.publish_many(documents, together=True), given, with_filters)
+
+    def advance(self, time_us):
+        return self._counted(self.broker.advance(from_microseconds(time_us)), (), True)
+
+    def _counted(self, report, given, with_filters):
+        self.report = report
         wanted = [one for one in report if with_filters or one.documents or one.document_id not in given]
-        rows = [(n.document_id, n.subscription_id, n.notification_id, n.result, *(n.documents or ())) for n in wanted]
+        rows = [
+            (
+                n.document_id,
+                n.subscription_id,
+                n.notification_id,
+                n.result,
+                *(n.documents or ()),
+                *_timed(n.kind, n.due),
+            )
+            for n in wanted
+        ]
         return Counter(rows + [(d.document_id, d.subscription_id, d.kind, d.message) for d in report.dead_letters])
 
 
@@ -103,16 +125,39 @@ class Cluster:
         carried = [segment for state in states for segment in task.carry(state, self.due["moved"])]
         return replace(task, carried=tuple(SimpleNamespace(value=segment) for segment in carried))
 
-    def publish(self, documents, as_table=False):
+    @property
+    def fires_again(self):
+        """Whether the last batch has put off its deadlines."""
+        return must_fire_again(self.reports)
+
+    @property
+    def next_deadline_us(self):
+        return next_deadline(self.reports)
+
+    def advance(self, time_us):
+        """Run a batch that has only a tick; it advances unless the time is None."""
+        return self.publish([], advance_us=time_us)
+
+    def publish(self, documents, as_table=False, advance_us=None):
         reference = SimpleNamespace(index=lambda: self.index, limits=self.limits.for_core(), unpacking={})
         witnesses = WitnessTask(reference, self.settings, self.arrival_us or time.time_ns() // 1000)
         plan = () if as_table else (self.saved, SimpleNamespace(value=self.saved), self.was_dated)
         task, self.arrival_us = stages.BucketTask(witnesses, self.buckets, NotificationIds(), *plan), None
+        task = replace(task, advance_us=advance_us)
         task = task if as_table else self._repairing(task)
-        table = table_of(documents).append_column("undated", pa.nulls(len(documents), pa.string()))
-        parts = table.to_batches(self.random.randint(len(documents) // 2, len(documents)) or 1)
-        sent = [tuple(row.values()) for part in parts for batch in task.route([part]) for row in batch.to_pylist()]
+        routed = [task.tick()]
+        if documents:
+            table = table_of(documents).append_column("undated", pa.nulls(len(documents), pa.string()))
+            parts = table.to_batches(self.random.randint(len(documents) // 2, len(documents)) or 1)
+            routed = [batch for part in parts for batch in task.route([part])]
+        sent = [tuple(row.values()) for batch in routed for row in batch.to_pylist()]
         self.random.shuffle(sent)
+        found = self._join(task, sent, as_table)
+        if as_table and self.index.has_deadlines and (void := void_marks(self.reports)):
+            return self._join(replace(task, skipped=void), sent, as_table)
+        return found
+
+    def _join(self, task, sent, as_table):
         found = defaultdict(list)
         for label in {packet[0] for packet in sent}:
             state = None if as_table else BucketState(self.stores[label], self.folder / str(label))

@@ -14,7 +14,7 @@ from pydantic_core import PydanticCustomError
 from sardonyx.errors import SettingsError
 from sardonyx.notification_ids import IdRule
 from sardonyx.routing.sites import Sites
-from sardonyx.settings import BrokerSettings, Limits, Settings
+from sardonyx.settings import BrokerSettings, JoinSettings, Limits, Settings
 from sardonyx.system.variables import expand
 
 __all__ = ["TOPICS", "SiteSettings"]
@@ -94,6 +94,9 @@ class SiteSettings(Settings, frozen=True):
     notification_ids: IdRule | None = Field(
         default=None, description="Whether a `notification_id` depends on the stream, as in `BrokerSettings`."
     )
+    joins: JoinSettings = Field(
+        default_factory=JoinSettings, description="Event time and state limits of joins, which only Spark runs."
+    )
 
     @model_validator(mode="after")
     def _fits_together(self) -> SiteSettings:
@@ -142,7 +145,7 @@ class SiteSettings(Settings, frozen=True):
 
     def for_broker(self) -> BrokerSettings:
         """The settings of the brokers that hold this site's subscriptions."""
-        return BrokerSettings(limits=self.limits, notification_ids=self.notification_ids)
+        return BrokerSettings(limits=self.limits, joins=self.joins, notification_ids=self.notification_ids)
 
     def link_group(self, site: str | None = None) -> str:
         """The group by which a site, by default this one, is known in the Kafka of its neighbours."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import time
 import warnings
@@ -28,6 +29,7 @@ from sardonyx.spark.column.udf import column_function
 from sardonyx.spark.joins import JoinsOn, check_joins_on
 from sardonyx.spark.joins.buckets.table import join_in_buckets
 from sardonyx.spark.joins.columns import witness_columns
+from sardonyx.spark.joins.deadlines import OPEN_DEADLINES, has_deadlines, without_kind
 from sardonyx.spark.joins.frames import joined_frame
 from sardonyx.spark.joins.rows import error_rows, joined_rows
 from sardonyx.spark.joins.state import DurableJoins, JoinEngine, witness_table
@@ -39,6 +41,8 @@ __all__ = ["BatchJoins", "join", "only_of_joins"]
 
 CHUNK_DOCUMENTS = 4096
 """Documents of a DataFrame that are joined at once; what they have to join with is all that the driver holds of it."""
+
+_LOG = logging.getLogger("sardonyx")
 
 
 @compat.adapter(
@@ -60,6 +64,7 @@ def join(
     notification_ids: IdRule | None = None,
     joins_on: JoinsOn = "executors",
     arrival: datetime | None = None,
+    until: datetime | None = None,
 ) -> DataFrame:
     """Join all documents of a DataFrame, and return the notifications as rows.
 
@@ -70,6 +75,11 @@ def join(
     are joined in the order of their timestamps, whatever their order in the DataFrame, so none is late. A `timestamp`
     column without a zone is read in the session's time zone. `arrival` overrides the current time, also as
     `current-dateTime()` in results.
+
+    If a subscription has deadlines (`NEXT`, `NOT FOLLOWED BY`, `GROUP`), the rows have the further columns `kind` and
+    `due`. The documents count as complete through `until` (UTC if it has no zone), by default their largest timestamp,
+    and all that is due by then fires. `schema["due"].metadata["open_deadlines"]` of the result counts the deadlines
+    that are still open, and the logger `sardonyx` warns of them.
 
     It runs eagerly. Rows with an `error` are documents that could not be joined.
     `joins_on="executors"` joins in one hash bucket for each shuffle partition, and warns of hot keys. With `"driver"`,
@@ -93,23 +103,45 @@ def join(
     _core.JoinState(**state)  # reports a mistake here, and not in a worker
     task = WitnessTask(ShippedIndex(population.generation, limits).reference(documents.sparkSession), state, arrival_us)
     columns = witness_columns(payload, document_id, stream, timestamp)
+    until_us, is_timed = None if until is None else to_microseconds(until), has_deadlines(population.generation)
     if joins_on == "executors":
-        return join_in_buckets(documents.select(*columns), task, ids)
-    engine = JoinEngine(population.generation, settings, limits)
-    parts = _witnesses(documents.select(*columns), task).persist()
+        rows, still_open = join_in_buckets(documents.select(*columns), task, ids, until_us, has_deadlines=is_timed)
+    else:
+        engine = JoinEngine(population.generation, settings, limits)
+        rows = _join_on_driver(documents.select(*columns), task, ids, until_us, engine)
+        still_open = engine.stats()["join_deadlines"] or 0
+    if not is_timed:
+        return without_kind(rows)
+    if still_open:
+        _LOG.warning(
+            "deadlines that are still open at %s: %s. If the documents are complete through a later time, give it as "
+            "until (--until)",
+            until or "the largest timestamp", f"{still_open:,}",
+        )  # fmt: skip
+    return rows.withMetadata("due", {OPEN_DEADLINES: still_open})
+
+
+def _join_on_driver(
+    documents: DataFrame, task: WitnessTask, ids: NotificationIds, until_us: int | None, engine: JoinEngine
+) -> DataFrame:
+    """Join documents that have the columns of `WitnessTask`, and fire what is due by `until_us`."""
+    parts, arrival_us = _witnesses(documents, task).persist(), task.arrival_us
     try:
         rows = _errors(parts)
         order = ("timestamp_us", "stream", "document_id")
         readable = parts.where("witnesses IS NOT NULL")
-        is_dated = timestamp is not None and not readable.where("timestamp IS NOT NULL").isEmpty()
+        is_dated = not readable.where("timestamp IS NOT NULL").isEmpty()
         for table in _chunks(readable.select(*order, "timestamp", "witnesses").orderBy(*order).toLocalIterator()):
-            chunk = witness_table(_only_dated(table, joins.timestamps, rows) if is_dated else table)
+            chunk = witness_table(_only_dated(table, task.state["timestamps"], rows) if is_dated else table)
             rows += joined_rows(
                 engine.index, chunk["document_id"].combine_chunks(), engine.join(chunk, arrival_us), ids, arrival_us
             )
     finally:
         parts.unpersist()
-    SmallTimes().see(engine.stats()["watermark_us"])
+    if (clock_us := engine.times[0]) is not None:
+        said = engine.advance((clock_us if until_us is None else until_us) + 1, arrival_us)
+        rows += joined_rows(engine.index, None, said, ids, arrival_us)
+    SmallTimes().see(clock_us)
     return joined_frame(documents.sparkSession, rows)
 
 
@@ -144,11 +176,21 @@ class BatchJoins:
         self._small_times = SmallTimes()
         self.stats: Mapping[str, int | None] = {}
         """The last batch: `repetitions` (documents joined before), and `JoinEngine.stats` after it."""
+        self.times: tuple[int | None, int | None] | None = None
+        """`JoinEngine.times` after the last batch."""
 
     def joined(
-        self, batch: DataFrame, batch_id: int, index: ShippedIndex, columns: tuple[str | Column | None, ...]
+        self,
+        batch: DataFrame,
+        batch_id: int,
+        index: ShippedIndex,
+        columns: tuple[str | Column | None, ...],
+        advance_us: int | None = None,
     ) -> DataFrame:
-        """The rows of `schemas.JOINED` for a batch; `columns` are payload, document id, stream and timestamp."""
+        """The rows of `schemas.JOINED_WITH_KIND` for a batch; `columns` are payload, document id, stream and timestamp.
+
+        A batch without documents may have `advance_us`, before which it fires deadlines.
+        """
         arrival_us = time.time_ns() // 1000
         task = WitnessTask(index.reference(), {"cost_limit": self._limits.cost_limit, **self._settings}, arrival_us)
         parts = _witnesses(batch.select(*witness_columns(*columns)), task).persist()
@@ -164,11 +206,10 @@ class BatchJoins:
         if has_undated and (has_dated or (self._times.was_dated(batch_id) and not is_absent(batch, columns[3]))):
             witnesses = _only_dated(witnesses, declared, rows)
         self._times.note(batch_id, has_dated=has_dated, has_undated=has_undated)
-        engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses)
-        rows += joined_rows(
-            engine.index, witnesses["document_id"].combine_chunks(), said, self._ids, said["arrival_us"]
-        )
-        self.stats = {**engine.stats(), "repetitions": said["repetitions"]}
+        engine, witnesses, said = self._durable.join(batch_id, index.generation, arrival_us, witnesses, advance_us)
+        document_ids = witnesses["document_id"].combine_chunks() if witnesses else None
+        rows += joined_rows(engine.index, document_ids, said, self._ids, said["arrival_us"])
+        self.stats, self.times = {**engine.stats(), "repetitions": said["repetitions"]}, engine.times
         self._small_times.see(self.stats["watermark_us"], self._settings["lateness_us"])
         return joined_frame(batch.sparkSession, rows)
 

@@ -9,7 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sardonyx import _core
-from sardonyx.joins.session import sharing
+from sardonyx.joins.session import named_errors, sharing
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import notification_columns
 from sardonyx.spark.joins.frames import ROWS
@@ -23,9 +23,13 @@ DERIVED_BYTES = 1024 * 1024
 
 
 def joined_rows(
-    index: _core.Index, document_ids: pa.Array, said: Mapping[str, Any], rule: NotificationIds, arrival_us: int | None
+    index: _core.Index,
+    document_ids: pa.Array | None,
+    said: Mapping[str, Any],
+    rule: NotificationIds,
+    arrival_us: int | None,
 ) -> Iterator[pa.RecordBatch]:
-    """What joins said of some documents, as rows of `ROWS`.
+    """What joins said of some documents, or of an advance without any, as rows of `ROWS`.
 
     The first batch has the notifications and the second the errors. The others come from matching derived documents.
     """
@@ -33,8 +37,8 @@ def joined_rows(
     ids = notifications.column("document_ids")
     # Every notification is of one document at least; offsets of a slice do not start at 0.
     last = ids.values.take(pc.subtract(ids.offsets[1:], 1))
-    yield _rows(notifications, document_id=last)
-    yield error_rows(document_ids, errors)
+    yield _rows(notifications, document_id=last, due=notifications["time_us"])
+    yield _errors(named_errors(errors, document_ids))
     derived, count = said["derived"], 16
     for shares, first, end in sharing(derived.column("budget").to_pylist()):
         rest = derived.slice(first, end - first)
@@ -54,14 +58,17 @@ def _matched(
     )
     ids = documents.column("document_id")
     columns = notification_columns(documents, found, rule)
-    yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]))
+    yield _rows(pa.record_batch(columns), document_id=ids.take(found["document"]), kind=pa.repeat("match", len(found)))
     yield error_rows(ids, errors)
 
 
 def error_rows(document_ids: pa.Array, errors: pa.RecordBatch) -> pa.RecordBatch:
     """Errors whose column `document` indexes `document_ids`."""
-    reasons = structs(errors, arrow_type(REASON))
-    return _rows(errors, document_id=document_ids.take(errors.column("document")), error=reasons)
+    return _errors(errors, document_id=document_ids.take(errors.column("document")))
+
+
+def _errors(errors: pa.RecordBatch, **columns: pa.Array) -> pa.RecordBatch:
+    return _rows(errors.drop_columns("kind"), error=structs(errors, arrow_type(REASON)), **columns)
 
 
 def _rows(found: pa.RecordBatch, **columns: pa.Array) -> pa.RecordBatch:

@@ -4,7 +4,7 @@ Layout, below a stream's checkpoint:
 
     sardonyx-joins/state-N.bin        the state before batch N
     sardonyx-joins/batch-N.arrow      what the documents of batch N have to join with, with the generation, the settings
-                                      and when they arrived
+                                      and when they arrived; or the time to which a batch without documents advanced
 
 Both hold a hash of the rest: a damaged file is an error, and never leads to another answer.
 
@@ -85,6 +85,16 @@ class JoinEngine:
         said: dict[str, Any] = self._state.hear(self.index, witnesses, arrival_us=arrival_us, as_written=as_written)
         return said
 
+    def advance(self, time_us: int, now_us: int) -> dict[str, Any]:
+        """What is due before a time; see `_core.JoinState.advance`."""
+        said: dict[str, Any] = self._state.advance(self.index, time_us, now_us)
+        return said
+
+    @property
+    def times(self) -> tuple[int | None, int | None]:
+        """The largest timestamp and the first deadline, in microseconds."""
+        return self._state.clock_us, self._state.next_deadline_us
+
     def save(self) -> bytes:
         """The state, for another engine."""
         saved: bytes = self._state.save(self.index)
@@ -116,6 +126,13 @@ class _Written:
     arrival_us: int | None
     witnesses: pa.Table
     as_written: bool = False
+    advance_us: int | None = None
+
+    def run(self, engine: JoinEngine) -> dict[str, Any]:
+        """Join the documents, or advance if there are none."""
+        if self.advance_us is None or self.arrival_us is None:
+            return engine.join(self.witnesses, self.arrival_us, as_written=self.as_written)
+        return engine.advance(self.advance_us, self.arrival_us)
 
 
 class DurableJoins:
@@ -136,19 +153,19 @@ class DurableJoins:
         self._folder.sweep(re.compile(r"state-[0-9]+\.bin|batch-[0-9]+\.arrow").fullmatch)
 
     def join(
-        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table
+        self, batch_id: int, generation: Generation, arrival_us: int, rows: pa.Table, advance_us: int | None = None
     ) -> tuple[JoinEngine, pa.Table, dict[str, Any]]:
         """Join a batch, which is pinned to a generation; returns the engine, the witnesses and what it said.
 
         `rows` are the batch's documents with their witnesses. Where the batch has been joined before, what was written
         then is used again, provided that it is of the same documents: as if they arrived when they did first. That
-        time is `arrival_us` in what it said.
+        time is `arrival_us` in what it said. A batch without documents may fire what is due before `advance_us`.
         """
         engine = self._before(batch_id, generation)
         self._engine = None
-        written = self._written(batch_id, generation, arrival_us, witness_table(rows))
+        written = self._written(batch_id, generation, arrival_us, witness_table(rows), advance_us)
         engine = engine.moved(generation, written.settings)
-        said = engine.join(written.witnesses, written.arrival_us, as_written=written.as_written)
+        said = written.run(engine)
         self._engine, self._next = engine, batch_id + 1
         return engine, written.witnesses, said | {"arrival_us": written.arrival_us}
 
@@ -191,7 +208,7 @@ class DurableJoins:
                 if engine is None
                 else engine.moved(used, written.settings)
             )
-            engine.join(written.witnesses, written.arrival_us, as_written=written.as_written)
+            written.run(engine)
         return self._restored(start, generation, self._settings) if engine is None else engine
 
     def _restored(self, number: int, generation: Generation, settings: Mapping[str, Any]) -> JoinEngine:
@@ -212,7 +229,9 @@ class DurableJoins:
                 if number < kept[0]:
                     self._folder.delete(f"{name}-{number}.{suffix}")
 
-    def _written(self, batch_id: int, generation: Generation, arrival_us: int, witnesses: pa.Table) -> _Written:
+    def _written(
+        self, batch_id: int, generation: Generation, arrival_us: int, witnesses: pa.Table, advance_us: int | None
+    ) -> _Written:
         """The batch as it was written before, or as it is written now."""
         former = self._read(batch_id)
         if (
@@ -221,12 +240,13 @@ class DurableJoins:
             and _documents(former.witnesses) == _documents(witnesses)
         ):
             return former
-        written = _Written(generation.content_hash, self._settings, arrival_us, witnesses)
+        written = _Written(generation.content_hash, self._settings, arrival_us, witnesses, advance_us=advance_us)
         about = {
             "content_hash": generation.content_hash,
             "settings": self._settings,
             "arrival_us": arrival_us,
             "numbering": _NUMBERING,
+            "advance_us": advance_us,
         }
         schema = _WITNESSES.with_metadata({_METADATA: json.dumps(about).encode()})
         out = pa.BufferOutputStream()
@@ -250,7 +270,8 @@ class DurableJoins:
             raise self._unusable(self._folder / name, "the file is damaged: its hash does not match its content")
         table = pa.ipc.open_stream(data).read_all()
         about = json.loads(table.schema.metadata[_METADATA])
-        return _Written(about["content_hash"], about["settings"], about["arrival_us"], table, "numbering" not in about)
+        known = about["content_hash"], about["settings"], about["arrival_us"]
+        return _Written(*known, table, "numbering" not in about, about.get("advance_us"))
 
     def _unusable(self, place: Folder, reason: str) -> JoinStateError:
         return JoinStateError(

@@ -73,7 +73,8 @@ class EventTimes:
         if before.get("lateness_us", self._lateness_us) < self._lateness_us:
             _LOG.warning(
                 "batch %s: JoinSettings.lateness has grown, so the watermark goes back. A document before the former "
-                "watermark is no longer late, but may miss partners that have expired, or repeat its notifications",
+                "watermark is no longer late, but may miss partners that have expired, repeat its notifications, "
+                "or miss its deadlines",
                 batch_id,
             )
         if batch_id < before.get("first_dated", batch_id + 1):

@@ -13,7 +13,9 @@ By outcome (`SinkSettings.by_outcome`):
     batch_id=N/_manifest.json             the batch's generation and counts
     refused/generation=N.jsonl            subscriptions that a generation refused
 
-The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_SARDONYX_FIELDS`, as JSON.
+The rows of a pipeline with `fields` have further columns, whose Spark schema is in `_SARDONYX_FIELDS`, as JSON. That
+file also lists `kind` and `due`, once a batch has had subscriptions with deadlines. In the layout by outcome,
+notifications and dead letters share the column `kind`.
 """
 
 from __future__ import annotations
@@ -40,6 +42,7 @@ BY_OUTCOME = StructType([*JOINED.fields[:-1], _GENERATION, *REASON.fields, _OFFS
 _RESULTS = StructType([*JOINED.fields, _BATCH_ID, _GENERATION, _OFFSET])
 _MARKERS = {False: "_SARDONYX", True: "_sardonyx.json"}
 _FIELDS = "_SARDONYX_FIELDS"
+_NOTIFICATION_KINDS = ("match", "absence", "total")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,8 +95,11 @@ def outcome_rows(results: DataFrame, generation: int) -> DataFrame:
         "generation": sf.lit(generation).cast("long"),
         "offset": sf.lit(None).cast("long"),
     }
-    fields = map(quoted, results.columns[len(JOINED) :])
-    return results.select("*", "error.*").withColumns(added).select("outcome", *BY_OUTCOME.names, *fields)
+    added |= {name: sf.col(f"error.{quoted(name)}") for name in REASON.names}
+    if "kind" in results.columns:
+        added["kind"] = sf.coalesce("kind", "error.kind")
+    fields = (quoted(name) for name in results.columns[len(JOINED) :] if name != "kind")
+    return results.withColumns(added).select("outcome", *BY_OUTCOME.names, *fields)
 
 
 def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format: str | None = None) -> DataFrame:
@@ -101,9 +107,9 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
 
     The columns are `document_id`, `subscription_id`, `notification_id`, `result`, `document_ids` and `error` (null for
     notifications), then `batch_id`, `generation` and the `offset` of an error, each null where it was not stored:
-    only the layout of release 3cc8c1a has the last two. The pipeline's `fields` follow. `file_format` is the sink's;
-    by default it is detected. Thread-safe. Raises `SettingsError` with Spark Connect, and if the directory holds no
-    results.
+    only the layout of release 3cc8c1a has the last two. `kind` and `due` follow if subscriptions have had deadlines,
+    and then the pipeline's `fields`. `file_format` is the sink's; by default it is detected. Thread-safe. Raises
+    `SettingsError` with Spark Connect, and if the directory holds no results.
 
         read_results(spark, "results").where("error IS NULL")
     """
@@ -115,7 +121,8 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
     rows = spark.createDataFrame([], StructType([*_RESULTS, *fields]))
 
     def load(pattern: str, schema: StructType) -> DataFrame:
-        reader = spark.read.schema(StructType([*schema, *fields, _BATCH_ID])).option("basePath", str(directory))
+        further = (field for field in fields if field.name not in schema.names)
+        reader = spark.read.schema(StructType([*schema, *further, _BATCH_ID])).option("basePath", str(directory))
         return reader.load(directory.matching(pattern), kind)
 
     if owner is None or not owner.by_outcome:
@@ -125,10 +132,12 @@ def read_results(spark: SparkSession, path: str | os.PathLike[str], file_format:
         parts = [load(outcomes, BY_OUTCOME)] if directory.has(outcomes) else []
         if directory.has(refused := "refused/generation=*.jsonl"):
             parts.append(spark.read.schema(BY_OUTCOME).json(directory.matching(refused)))
-        error = sf.when(sf.col("kind").isNotNull(), sf.struct(*REASON.names))
+        error = sf.when(~sf.col("kind").isin(*_NOTIFICATION_KINDS), sf.struct(*REASON.names))
         parts = [part.withColumn("error", error) for part in parts]
     for part in parts:
         rows = rows.unionByName(part, allowMissingColumns=True)
+    if "kind" in fields.names:  # batches without the column had only matches
+        rows = rows.withColumn("kind", sf.when(sf.col("error").isNull(), sf.coalesce("kind", sf.lit("match"))))
     return rows.select(*_RESULTS.names, *map(quoted, fields.names))
 
 

@@ -10,6 +10,7 @@ import re
 
 from pyspark.sql import DataFrame
 
+from sardonyx.spark.column.functions import quoted
 from sardonyx.spark.schemas import JOINED, REASON
 
 __all__ = ["EXACT_TIMES", "result_rows"]
@@ -30,7 +31,8 @@ def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields:
     """Notifications and faults as rows of `schemas.JOINED`, followed by their document's fields if it `has_fields`.
 
     `matched` has the columns `document_id` and `matches`, and perhaps `error`, which says why there is no payload;
-    `joined` is what joins gave of the same documents, and its fields are null.
+    `joined` is what joins gave of the same documents, and its fields are null. If it has `kind` and `due`, all rows
+    have these columns, before the fields.
     """
     notification = _row(subscription_id="n.subscription_id", notification_id="n.notification_id", result="n.result")
     reason = ", ".join(f"u.`{name}`" for name in REASON.names)
@@ -46,7 +48,13 @@ def result_rows(matched: DataFrame, joined: DataFrame | None = None, has_fields:
         arrays.append(f"transform(matches.field_errors, f -> {unread})")
     fields = ["matches.fields.*"] if has_fields else []
     results = matched.selectExpr("document_id", f"inline(concat({', '.join(arrays)}))", *fields)
-    return results if joined is None else results.unionByName(joined, allowMissingColumns=has_fields)
+    if joined is None:
+        return results
+    if "due" in joined.columns:
+        kind_and_due = ("if(error IS NULL, 'match', NULL) AS kind", "timestamp_micros(NULL) AS due")
+        own = map(quoted, results.columns[len(JOINED) :])
+        results = results.selectExpr(*JOINED.names, *kind_and_due, *own)
+    return results.unionByName(joined, allowMissingColumns=has_fields)
 
 
 def _row(**values: str) -> str:

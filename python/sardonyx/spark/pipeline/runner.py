@@ -23,12 +23,14 @@ from pyspark.sql import functions as sf
 
 from sardonyx import compat
 from sardonyx.errors import SettingsError
+from sardonyx.generations import Generation
 from sardonyx.inputs.entities import Entities
 from sardonyx.profiles import Profile
 from sardonyx.spark.column.functions import Matcher, match_counts
 from sardonyx.spark.column.population import local_dtd, prepare
 from sardonyx.spark.joins.batch import join, only_of_joins
 from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.joins.deadlines import OPEN_DEADLINES
 from sardonyx.spark.pipeline.advice import SHARED_TIMES, FieldAdvice, JoinAdvice, lossy_options
 from sardonyx.spark.pipeline.location import source_files
 from sardonyx.spark.pipeline.reading import source_documents
@@ -59,6 +61,9 @@ OBSERVATION_WAIT_S = 2.0
 START_ATTEMPTS = 3
 """Spark plans a stateful operator in a new Python process, which it gives ten seconds to start."""
 
+_GROWING_FORMATS = (*FILE_FORMATS, "console", "delta", "kafka", "noop")
+"""Sinks that take further columns while a stream runs."""
+
 _PREFILTER = "sardonyx-prefilter.json"
 """Marks a checkpoint whose pinned generations are a prefilter's."""
 
@@ -76,7 +81,8 @@ class BatchReport:
     counts: dict[str, int]
     """Those of `match_counts` (`field_errors` only with `fields`), `joined` (notifications of joins) and, if there are
     any, `join_dead_letters` and `oversized_records` (counted results that were too large for Kafka, and were written as
-    dead letters). With `prefilter`: `documents`, `handed_over` and `dead_letters`."""
+    dead letters). A single run with deadlines has `open_deadlines`. With `prefilter`: `documents`, `handed_over` and
+    `dead_letters`."""
     refused_subscriptions: int
     """Subscriptions that could not be registered, and so match nothing."""
     duration_s: float
@@ -219,6 +225,7 @@ def _run_once(
                 notification_ids=settings.notification_ids,
                 joins_on=settings.joins_on or "executors",
                 arrival=settings.arrival,
+                until=settings.until,
             )
         )
     unseen = FieldAdvice(fields)
@@ -233,6 +240,8 @@ def _run_once(
 
     _cancellable(spark, write, hooks.poll)
     report = _report(0, matches, counts, joined, started, {}, advice, sink)
+    if joined is not None and "due" in joined.columns:
+        report.counts[OPEN_DEADLINES] = joined.schema["due"].metadata[OPEN_DEADLINES]
     unseen.count(report.counts)
     unseen.warn(is_complete=True)
     hooks.count(report, joined)
@@ -276,6 +285,11 @@ class _PipelineBatch(EachBatch):
     """Skips a replay whose input has shrunk: Spark ignores deleted files, so it would erase results and join state."""
 
     _tallies_fields = False
+    sink_grows = False
+    """Whether the sink takes further columns while the stream runs."""
+
+    def _has_kind(self, generation: Generation) -> bool:
+        return self._has_deadlines(generation) if self.sink_grows else super()._has_kind(generation)
 
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:
         if written := self.checkpoint.written_documents(batch_id):
@@ -386,7 +400,7 @@ def _run_stream(
             settings.allow_empty_subscriptions,
         )
         each = _PipelineBatch(settings.subscriptions, checkpoint, handle, columns, *options, *more, fields=fields)
-        each._profile = _profile_fields(settings)
+        each._profile, each.sink_grows = _profile_fields(settings), settings.sink.format in _GROWING_FORMATS
     each.checkpoint.check_start()
     last_begun = each.checkpoint.last_batch
     _keep_purpose(each.checkpoint, prefilter is not None)

@@ -17,7 +17,7 @@ from sardonyx.profiles import Profile
 from sardonyx.settings import Dtd, JoinSettings, Limits, Settings
 from sardonyx.spark.column.population import given_joins, given_limits
 from sardonyx.spark.joins import JoinsOn
-from sardonyx.spark.schemas import JOINED, REASON
+from sardonyx.spark.schemas import JOINED_WITH_KIND, REASON
 from sardonyx.spark.subscriptions import is_store
 
 __all__ = ["PipelineSettings", "SinkSettings", "SourceSettings"]
@@ -36,7 +36,7 @@ _COLUMNS: dict[str, dict[str, str]] = {
 FILE_FORMATS = ("avro", "json", "orc", "parquet", "xml")
 """Formats of Spark that write folders of files, and can hold the results."""
 
-_RESULT_COLUMNS = {*JOINED.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
+_RESULT_COLUMNS = {*JOINED_WITH_KIND.names, *REASON.names, "batch_id", "generation", "offset", "outcome"}
 """The columns of the results in all layouts, whose names no field may have."""
 
 
@@ -242,6 +242,11 @@ class PipelineSettings(Settings, frozen=True):
         description="The value of `current-dateTime()` in queries; UTC if it has no time zone. Default: the start of "
         "the run, or of each micro-batch. The results of a stream's joins always have the latter.",
     )
+    until: datetime | None = Field(
+        default=None,
+        description="Without a checkpoint: the time through which the documents are complete, so that joins fire all "
+        "that is due by then; UTC if it has no time zone. Default: the largest timestamp.",
+    )
     allow_state_loss: bool = Field(
         default=False,
         description="Continue a stream whose pins or join state are lost, or append to a Delta table with a new "
@@ -289,6 +294,8 @@ class PipelineSettings(Settings, frozen=True):
             raise PydanticCustomError("trigger", "a trigger needs a checkpoint, which makes a stream")
         if self.checkpoint is not None and self.sink.overwrite:
             raise PydanticCustomError("overwrite", "sink.overwrite is for a run without a checkpoint: a stream appends")
+        if self.checkpoint is not None and self.until is not None:
+            raise PydanticCustomError("until", "until is for a run without a checkpoint: a stream has no last document")
         return self
 
     @model_validator(mode="after")

@@ -22,7 +22,7 @@ from sardonyx.spark.pipeline.messages import as_messages, kafka_record_bytes
 from sardonyx.spark.pipeline.results import Owner, outcome_rows, store_fields, stored_fields
 from sardonyx.spark.pipeline.rows import EXACT_TIMES
 from sardonyx.spark.pipeline.settings import FILE_FORMATS, PipelineSettings, SinkSettings, SourceSettings
-from sardonyx.spark.schemas import field_types
+from sardonyx.spark.schemas import KIND_AND_DUE, field_types
 from sardonyx.spark.streams.checkpoint import Checkpoint
 
 __all__ = ["Sink", "open_sink"]
@@ -114,6 +114,12 @@ def _exists(directory: HadoopPath) -> AnalysisException:
     )
 
 
+def _with_kind(fields: StructType, results: DataFrame) -> StructType:
+    """The columns to record for `read_results`: the fields, after `kind` and `due` if the results have these."""
+    is_missing = "due" in results.columns and "due" not in fields.names
+    return StructType([*KIND_AND_DUE, *fields]) if is_missing else fields
+
+
 def _writer_options(sink: SinkSettings) -> dict[str, str]:
     defaults = {"parquet": _PARQUET_OPTIONS, "json": EXACT_TIMES, "xml": EXACT_TIMES}
     return defaults.get(sink.format, {}) | sink.options
@@ -137,7 +143,7 @@ class Sink:
         """Make sure that the sink is this run's, before a batch is pinned."""
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
-        """Write the rows of a batch, which have the columns of `schemas.JOINED`, and then the fields."""
+        """Write the rows of a batch, with the columns of `schemas.JOINED`, perhaps `kind` and `due`, and fields."""
         sink = self._settings
         if sink.format == "console":
             results.write.save(format="noop", mode="append")  # for the counts: `show` stops at the rows it prints
@@ -164,6 +170,8 @@ class Sink:
             writer = writer.mode("append")
             if sink.format == "delta":
                 writer = writer.options(txnAppId=self._checkpoint.stream_id, txnVersion=str(batch_id))
+                if "due" in rows.columns:  # the first subscription with deadlines may come while the stream runs
+                    writer = writer.options(mergeSchema="true")
         writer.format(sink.format).options(**_writer_options(sink)).save(sink.path)
 
     def finish(self, batch_id: int, matcher: Matcher, counts: Mapping[str, int]) -> None:
@@ -215,6 +223,7 @@ class _RunFiles(Sink):
 
     def write(self, results: DataFrame, batch_id: int, matcher: Matcher) -> None:  # noqa: ARG002
         """Write the files, beside earlier ones if the directory exists."""
+        self._fields = _with_kind(self._fields, results)
         options = {name: value for name, value in _writer_options(self._settings).items() if name != "path"}
         writer = results.write.format(self._settings.format).options(**options)
         if self._is_staged:
@@ -313,6 +322,10 @@ class _BatchDirectories(Sink):
         """Write or replace the directory of a batch."""
         if Owner.of(self._directory) != self._owner:
             raise self._refusal("the marker of another running pipeline", "give each pipeline its own sink")
+        if (fields := _with_kind(self._fields, results)) != self._fields:
+            self._fields = fields
+            if self._checkpoint is not None:
+                store_fields(self._directory, fields)
         writer, name = results.write, f"batch_id={batch_id}"
         if self._owner.by_outcome:
             # A single run replaces results that no replay would bring back, so they stay until `finish`.

@@ -96,11 +96,5 @@ class SiteCheckpoint:
         return SparkLogs(self._folder())
 
     def _offsets(self, batch: int) -> list[dict[str, Any]]:
-        """The end of a batch in Spark's offset log: a version, metadata, and `{topic: offsets}` for each source."""
-        lines = self._logs().offsets(batch).decode().splitlines()
-        sources = {}
-        for position, line in enumerate(lines[2:]):
-            prefix, brace, rest = line.partition("{")  # version 2 has the source's number first, in any order
-            number = prefix.removesuffix(":")
-            sources[int(number) if number.isdecimal() else position] = json.loads(brace + rest) if brace else {}
-        return [sources[number] for number in sorted(sources)]
+        """The end of a batch in Spark's offset log: `{topic: offsets}` for each topic, and then that of the ticks."""
+        return [json.loads(end or "{}") for end in self._logs().source_ends(batch)]

@@ -13,6 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Mapping
+from datetime import UTC
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -53,6 +54,9 @@ from sardonyx.spark.sites.offsets import GroupOffsets
 from sardonyx.spark.sites.second_stage import SecondStage
 from sardonyx.spark.sites.sources import Input, find_inputs, read_stream
 from sardonyx.spark.sites.task import DOCUMENT_COLUMNS, ROUTED, RouteTask
+from sardonyx.spark.streams.idle import IdleTime
+from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.system.locations import is_remote
 from sardonyx.system.storage import open_folder
 
@@ -116,6 +120,7 @@ class SparkRunner:
         self._dispatcher = Dispatcher(settings, subscriptions, lambda: True, second.match)
         brokers = {"here": self._router.broker, "wanted": self._router.wanted, "population": self._population}
         self._indexes = {name: LatestIndex(one, self._home / name, settings.limits) for name, one in brokers.items()}
+        self._join_settings = broker.joins
         self._joins = BatchJoins(
             self._home / "population",
             self._home,
@@ -194,7 +199,8 @@ class SparkRunner:
         first_batch, starts = self._resume()
         folder = self._checkpoint.begin(first_batch, {one.name: offsets for one, offsets in starts.items()})
         ended = threading.Event()
-        writer = read_stream(self._spark, self.settings, starts, AT_ONCE).writeStream
+        self._idle = IdleTime(Ticks(self._spark, SparkLogs(folder)), self._home, self._join_settings)
+        writer = self._idle.ticks.beside(read_stream(self._spark, self.settings, starts, AT_ONCE)).writeStream
         writer = writer.foreachBatch(partial(self._on_batch, first_batch, ended))
         writer = writer.option("checkpointLocation", folder.uri)
         self._query = writer.trigger(processingTime=f"{round(self._trigger_s * 1000)} milliseconds").start()
@@ -213,6 +219,7 @@ class SparkRunner:
             return reason
         finally:
             ended.set()
+            self._idle.close()
             self._query.stop()
             with self._handling:
                 self._failure = None
@@ -300,7 +307,8 @@ class SparkRunner:
             if ended.is_set() or self._failure is not None:
                 raise InterruptedError("the query is being stopped")  # returning would let Spark commit the batch
             try:
-                self._handle(batch, first_batch + number)
+                advance_us = self._idle.time_us() if self._idle.ticks.is_alone(number) else None
+                self._handle(batch, first_batch + number, advance_us)
             except (SettingsError, KafkaException) as error:
                 self._failure = error
                 raise
@@ -312,8 +320,8 @@ class SparkRunner:
             if str(found.result().topic_id) != one.topic_id:
                 raise recreated_error([one.topic])
 
-    def _handle(self, batch: DataFrame, batch_id: int) -> None:
-        """Route a batch and commit all that comes of it, unless that was done before."""
+    def _handle(self, batch: DataFrame, batch_id: int, advance_us: int | None) -> None:
+        """Route a batch and commit all that comes of it, unless that was done before; see `BatchJoins.joined`."""
         self._dispatcher.tend()
         has_joins = self._has_joins()
         if has_joins:
@@ -325,8 +333,10 @@ class SparkRunner:
                 routed = to_arrow(batch.mapInArrow(task.records, ROUTED))["routed"]
                 self._confirm_inputs()
                 is_whole = routed.null_count == 0
-                joined = self._joined(batch, batch_id, task) if has_joins and is_whole else []
+                joined = self._joined(batch, batch_id, task, advance_us) if has_joins and is_whole else []
                 self._commit(routed.drop_null(), joined, batch_id if is_whole else None, task.handover)
+            # Only now: a batch that Kafka has not committed is not repeated, so its deadlines must tick again.
+            self._idle.note(self._joins.times if has_joins else None)
         finally:
             if has_joins:
                 batch.unpersist()
@@ -347,7 +357,7 @@ class SparkRunner:
             handover=handover,
         )
 
-    def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask) -> list[Record]:
+    def _joined(self, batch: DataFrame, batch_id: int, task: RouteTask, advance_us: int | None) -> list[Record]:
         """What joins say of a batch."""
         index = self._indexes["population"].shipped()
         generation = pin(self._home / "population", self._home, batch_id)
@@ -355,7 +365,7 @@ class SparkRunner:
             index = ShippedIndex(generation, self.settings.limits, transient=True)
         documents = batch.mapInArrow(task.documents, DOCUMENT_COLUMNS)
         columns = ("payload", "document_id", "stream", "timestamp")
-        rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns))).to_pylist()
+        rows = to_arrow(only_of_joins(self._joins.joined(documents, batch_id, index, columns, advance_us))).to_pylist()
         needed = oldest_batch(self._home)
         unpin(self._home, batch_id if needed is None else needed)
         return [_record(row) for row in rows]
@@ -433,9 +443,10 @@ class SparkRunner:
 
 
 def _record(row: Mapping[str, Any]) -> Record:
-    """A row of `schemas.JOINED` as a record, as `Router.route` makes them."""
+    """A row of `schemas.JOINED_WITH_KIND` as a record, as `Router.route` makes them."""
     about = {name: row[name] for name in ("document_id", "subscription_id")}
     if row["error"] is not None:
         return refusal(DeadLetter(**row["error"], **about))
-    made = {name: row[name] for name in ("notification_id", "result")}
+    made = {name: row[name] for name in ("notification_id", "result", "kind")}
+    made["due"] = row["due"] and row["due"].astimezone(UTC)
     return notification(Notification(**about, **made, documents=tuple(row["document_ids"] or ())))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -14,7 +14,7 @@ from pyspark.sql import functions as sf
 from pyspark.sql.streaming.readwriter import DataStreamWriter
 
 from sardonyx.fields import Fields, GivenFields, given_fields
-from sardonyx.generations import clean, pin, pinned_arrival, unpin
+from sardonyx.generations import Generation, clean, pin, pinned_arrival, unpin
 from sardonyx.notification_ids import IdRule, NotificationIds, chosen_rule
 from sardonyx.settings import JoinSettings, Limits
 from sardonyx.spark.column.functions import Matcher, as_timestamp
@@ -22,12 +22,15 @@ from sardonyx.spark.column.population import Population, given_joins, given_limi
 from sardonyx.spark.joins import JoinsOn
 from sardonyx.spark.joins.batch import BatchJoins, only_of_joins
 from sardonyx.spark.joins.buckets.batches import RETAINED_BATCHES
-from sardonyx.spark.joins.buckets.stream import BucketJoins
+from sardonyx.spark.joins.buckets.stream import BucketJoins, check_spark
+from sardonyx.spark.joins.deadlines import has_deadlines, without_kind
 from sardonyx.spark.joins.state import oldest_batch
 from sardonyx.spark.portability import is_connect, uses_connect
 from sardonyx.spark.streams.checkpoint import Checkpoint
 from sardonyx.spark.streams.followed import OWN_DIRECTORY, FollowedSubscriptions
+from sardonyx.spark.streams.idle import IdleTime
 from sardonyx.spark.streams.own_readers import OwnReaders
+from sardonyx.spark.streams.ticks import Ticks
 from sardonyx.subscriptions.tabular import Defaults
 
 __all__ = ["EachBatch", "match_each_batch"]
@@ -59,6 +62,7 @@ def match_each_batch(
     arrival: str | Column | datetime | None = None,
     allow_empty_subscriptions: bool = False,
     fields: GivenFields = None,
+    with_kind: bool | None = None,
 ) -> EachBatch:
     """Make a function for `DataStreamWriter.foreachBatch` that follows subscriptions while they change.
 
@@ -75,6 +79,10 @@ def match_each_batch(
     `checkpoint`; `timestamp` and `joins` are those of `sardonyx.spark.join`. A stream joins on the driver, unless it
     began with `joins_on="executors"`; start that one with `EachBatch.attach`. The other parameters, such as
     `fields`, are those of `matcher` and `Matcher`.
+
+    Deadlines fire without documents only in a stream that was started with `EachBatch.attach` from its first batch on.
+    `write` and `write_joined` are called for such a batch only if it has joined rows. `with_kind` says whether joined
+    rows have the columns `kind` and `due`; by default they do if a subscription had deadlines in the first batch.
 
     If the subscription source is unreadable, is being overwritten or has become empty, the previous subscriptions stay
     active; `allow_empty_subscriptions` takes up an empty one. The logger `sardonyx` reports that, subscriptions
@@ -111,6 +119,7 @@ def match_each_batch(
         allow_empty_subscriptions=allow_empty_subscriptions,
         has_own_reader=True,
         fields=given_fields(fields),
+        with_kind=with_kind,
     )
     each.checkpoint.mark_new()
     return each
@@ -142,6 +151,7 @@ class EachBatch:
         allow_empty_subscriptions: bool = False,
         has_own_reader: bool = False,
         fields: Fields | None = None,
+        with_kind: bool | None = None,
     ) -> None:
         """`handle` gets the matched batch, the joined rows (None without joins) and the batch's number.
 
@@ -162,6 +172,10 @@ class EachBatch:
         self._arrival = arrival
         self._fields = fields
         self._limits = limits
+        self._join_settings, self._with_kind = joins, with_kind
+        self._idle: IdleTime | None = None
+        self._deadlines: tuple[str, bool] | None = None
+        """The content hash of the last generation, and whether it has deadlines."""
         self._rule = chosen_rule(notification_ids)
         self._joins: BatchJoins | BucketJoins | None = None
         if joins is not None and self.checkpoint.joins_on == "executors":
@@ -193,13 +207,24 @@ class EachBatch:
         return self._home.read_json(_STATUS) or {}
 
     def attach(self, documents: DataFrame) -> DataStreamWriter:
-        """`documents.writeStream.foreachBatch(self)`, with the stateful operator if joins run on the executors.
+        """`documents.writeStream.foreachBatch(self)`, with what joins need besides.
 
-        Its `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator.
+        That is the stateful operator if joins run on the executors, and in a new checkpoint a second source, by which
+        deadlines fire when no document arrives. A stream that began with `attach` needs it at every start. Its
+        `checkpointLocation` is `checkpoint`. Raises `SettingsError` if this Spark cannot run that operator.
         """
+        spark, logs, ticks = documents.sparkSession, self.checkpoint.logs, None
+        is_new = self.checkpoint.last_batch < 0
         if isinstance(self._joins, BucketJoins):
-            documents = self._joins.attach(documents, self._columns, self.checkpoint.last_batch < 0)
-        return documents.writeStream.foreachBatch(self).option("checkpointLocation", self.checkpoint.logs.folder.uri)
+            check_spark(spark, is_new)
+        if self._join_settings is not None and not is_connect(spark) and Ticks.fit(logs, is_new):
+            ticks = Ticks(spark, logs)
+            self._idle = IdleTime(ticks, self._home, self._join_settings)
+        if isinstance(self._joins, BucketJoins):
+            documents = self._joins.attach(documents, self._columns, None if ticks is None else ticks.rows())
+        elif ticks is not None:
+            documents = ticks.beside(documents)
+        return documents.writeStream.foreachBatch(self).option("checkpointLocation", logs.folder.uri)
 
     def __call__(self, batch: DataFrame, batch_id: int) -> None:
         """Match and join a batch, and write what came of it."""
@@ -207,7 +232,7 @@ class EachBatch:
             self._joins.check_attached(batch)
         self.checkpoint.enter(batch.sparkSession, batch_id)
         if self._readers is not None:
-            self._readers.check(batch.sparkSession)
+            self._readers.check(batch.sparkSession, has_ticks=self._idle is not None)
         self._process(batch, batch_id)
         if self._is_remote:
             self._home.write_json(_STATUS, {"problem": self._problem, "join_stats": dict(self._join_stats())})
@@ -215,6 +240,33 @@ class EachBatch:
     def _skips(self, documents: DataFrame, batch_id: int) -> bool:  # noqa: ARG002
         """Whether to keep what an earlier attempt wrote for a batch."""
         return False
+
+    def _has_deadlines(self, generation: Generation) -> bool:
+        if self._deadlines is None or self._deadlines[0] != generation.content_hash:
+            self._deadlines = generation.content_hash, self._joins is not None and has_deadlines(generation)
+        return self._deadlines[1]
+
+    def _has_kind(self, generation: Generation) -> bool:
+        """Whether joined rows have `kind` and `due`. A new column in a running stream would make many sinks fail."""
+        if self._with_kind is None:
+            self._with_kind = self.checkpoint.keeps_kind(self._has_deadlines(generation))
+        return self._with_kind
+
+    def _problems_of_deadlines(self, generation: Generation, batch_id: int) -> Iterator[str]:
+        if not self._has_deadlines(generation):
+            return
+        if self._idle is None or not self.checkpoint.logs.offsets(batch_id):
+            yield (
+                f"batch {batch_id}: subscriptions have deadlines (NEXT, NOT FOLLOWED BY or GROUP), but this stream "
+                "cannot run a batch without documents, so they fire only when a later document moves the watermark. "
+                "Send a document at regular intervals, or start a new checkpoint with each.attach(documents) or "
+                "sardonyx run, on classic Spark and without another checkpointLocation"
+            )
+        if not self._has_kind(generation):
+            yield (
+                f"batch {batch_id}: subscriptions have deadlines, but the rows of joins lack the columns kind and due, "
+                "because the sink may not expect them. Pass with_kind=True to match_each_batch, or use a new checkpoint"
+            )
 
     def _matches(self, matcher: Matcher) -> Column:
         """The column `matches`. It is reused, because making it takes many calls to the JVM."""
@@ -232,31 +284,41 @@ class EachBatch:
         latest, self._problem = self._followed.refresh()
         if self._problem is not None:
             _LOG.warning(self._problem)
+        if self._joins is not None and self._with_kind is None:
+            self._has_kind(latest.generation)  # a new stream decides before its first pin
         generation = pin(self._followed.directory, self._home, batch_id)
         # A change that only adds what is refused or left out gives the same generation, with new warnings.
         population = latest if latest.generation == generation else self._followed.population(generation)
         if self.matcher is None or population != self._population:
-            for problem in (*population.warnings, *population.problems(with_joins=self._joins is None)):
+            problems = population.problems(with_joins=self._joins is None)
+            for problem in (*population.warnings, *problems, *self._problems_of_deadlines(generation, batch_id)):
                 _LOG.warning(problem)
             self._population, self.matcher = population, Matcher(population, self._limits, self._rule, transient=True)
         joins, index = self._joins, self.matcher.index
         if isinstance(joins, BatchJoins) and not generation.joins and oldest_batch(self._home) is None:
             joins = None
+        is_tick = self._idle is not None and self._idle.ticks.is_alone(batch_id)
+        advance_us = self._idle.time_us() if self._idle is not None and is_tick else None
         caches = joins is not None and not batch.is_cached
         if caches:
             batch = batch.persist()  # it is read for joins and for the result
         try:
             documents, joined = batch, None
             if isinstance(joins, BucketJoins):
-                documents, joined = joins.run(batch, batch_id, self.checkpoint.logs.offsets(batch_id), index)
+                offsets = self.checkpoint.logs.offsets(batch_id)
+                documents, joined = joins.run(batch, batch_id, offsets, index, advance_us)
             if self._skips(documents, batch_id):
                 return
             if isinstance(joins, BatchJoins):
-                joined = joins.joined(batch, batch_id, index, self._columns)
-            arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
-            arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
-            matched = arrived.select("*", self._matches(self.matcher)).drop(_PINNED)
-            self._handle(matched, None if joined is None else only_of_joins(joined), batch_id)
+                joined = joins.joined(batch, batch_id, index, self._columns, advance_us)
+            if self._idle is not None:
+                self._idle.note(None if joins is None else joins.times)
+            if joined is not None:
+                joined = only_of_joins(joined if self._has_kind(generation) else without_kind(joined))
+            if not is_tick or (joined is not None and not joined.isEmpty()):
+                arrival_us = pinned_arrival(self._home, batch_id) or time.time_ns() // 1000
+                arrived = documents.selectExpr("*", f"timestamp_micros({arrival_us}) AS {_PINNED}")
+                self._handle(arrived.select("*", self._matches(self.matcher)).drop(_PINNED), joined, batch_id)
         finally:
             if caches:
                 batch.unpersist()

@@ -58,11 +58,23 @@ class SparkLogs:
         """The lines for a batch: a version, metadata, and the end of each source. Empty if it is not logged."""
         return (self.folder / "offsets").read_plain(str(batch_id)) or b""
 
-    def file_offset(self) -> int:
-        """The last `LoggedFile.offset` of a committed batch, if the query's only source is files; -1 without one."""
-        batch_id = self.last_committed()
-        lines = self.offsets(batch_id).splitlines() if batch_id >= 0 else []
-        end = json.loads(lines[2]) if len(lines) > 2 and lines[2] != b"-" else -1
+    def source_ends(self, batch_id: int) -> list[str | None]:
+        """Where a batch ends in each source, in the query's order; None for a source that has had no data yet."""
+        ends = {}
+        for position, line in enumerate(self.offsets(batch_id).decode().splitlines()[2:]):
+            number, colon, rest = line.partition(":")  # version 2 has the source's number first, in any order
+            place, end = (int(number), rest) if colon and number.isdecimal() else (position, line)
+            ends[place] = None if end == "-" else end
+        return [ends[place] for place in sorted(ends)]
+
+    def file_offset(self, batch_id: int | None = None) -> int:
+        """The last `LoggedFile.offset` of a batch, by default the last committed one; -1 if there is none.
+
+        The query's first source must be files.
+        """
+        batch_id = self.last_committed() if batch_id is None else batch_id
+        ends = self.source_ends(batch_id) if batch_id >= 0 else []
+        end = json.loads(ends[0]) if ends and ends[0] is not None else -1
         return int(end.get("logOffset", -1) if isinstance(end, dict) else end)
 
     def files(self) -> Iterator[LoggedFile]:

@@ -46,28 +46,31 @@ class OwnReaders:
         self._checkpoint = checkpoint
         self._watched: list[SkippedFiles] | None = None
 
-    def check(self, spark: SparkSession) -> None:
+    def check(self, spark: SparkSession, *, has_ticks: bool) -> None:
         """Log what Spark skips. It does nothing outside a stream, and where the query's plan is not accessible."""
         if self._watched is None:
-            self._watched = list(self._watchers(spark))
+            self._watched = list(self._watchers(spark, has_ticks))
             for each in self._watched:
                 each.check()  # there may be no second batch
         for each in self._watched:
             each.check_if_due()
 
-    def _watchers(self, spark: SparkSession) -> Iterator[SkippedFiles]:
+    def _watchers(self, spark: SparkSession, has_ticks: bool) -> Iterator[SkippedFiles]:
         if is_connect(spark) or (query_id := spark.sparkContext.getLocalProperty("sql.streaming.queryId")) is None:
             return
         try:
             key = getattr(spark._jvm, "java.util.UUID").fromString(query_id)
             query = spark._jsparkSession.sharedState().activeStreamingQueries()[key]
-            sources, is_alone = _sources(query.analyzedPlan(), only_streams=True), query.sources().size() == 1
+            sources, is_alone = (
+                _sources(query.analyzedPlan(), only_streams=True),
+                query.sources().size() == 1 + has_ticks,
+            )
         except (Py4JError, KeyError) as error:  # Spark has no public API for it
             _LOG.warning("cannot check which files the stream's reader skips: %s", str(error).partition("\n")[0])
             return
         # Spark's log of the files that it took is read only for a query's first source.
         has_log = is_alone and self._checkpoint.logs.query_id() == query_id
-        for kind, files in sources:
+        for kind, files in sources[:-1] if has_ticks else sources:
             if files.option("maxFileAge") is None:
                 _LOG.warning(
                     "Spark skips the files of %s that are seven days older than its newest one, such as backfilled "

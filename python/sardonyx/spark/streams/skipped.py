@@ -19,7 +19,8 @@ from sardonyx.spark.hadoop import HadoopPath, is_glob
 from sardonyx.spark.inputs.listing import ANY_FILE_AGE, FILE_SOURCES, Listed, SourceFiles, listing, without_authority
 from sardonyx.spark.portability import Py4JError
 from sardonyx.spark.streams.checkpoint import Checkpoint
-from sardonyx.system.storage import Folder, LocalFolder, open_folder
+from sardonyx.spark.streams.ticks import unshared
+from sardonyx.system.storage import Folder
 
 __all__ = ["OpenedFiles", "SkippedFiles"]
 
@@ -237,9 +238,7 @@ class SkippedFiles:
         """Compare the files that Spark can read, which this consumes, with Spark's log of the files that it took."""
         if self._opened is not None:
             self._unmatched |= self._opened.take()
-        folder = checkpoint.folder
-        if not isinstance(folder, LocalFolder):  # the cached listings of a remote one belong to the batches' thread
-            folder = open_folder(folder.uri, "checkpoint", self._spark)
+        folder = unshared(checkpoint.folder, self._spark)
         stored = folder.read_json(_OPENED) or {}
         read_later, newest_ms = {}, 0
         changed: dict[str, Listed] = {}

@@ -174,13 +174,9 @@ impl State {
         let population = run.population;
         let mut done = SmallVec::<[Tuple; 2]>::new();
         while let Some(tuple) = run.waiting.pop_front() {
-            if let Some(mut shard) = self.shard.take() {
-                let fetched = shard.fetch(population, self, &tuple);
-                self.shard = Some(shard);
-                if let Err(full) = fetched {
-                    done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
-                    return Err(full);
-                }
+            if let Err(full) = self.fetch(population, &tuple) {
+                done.into_iter().chain([tuple]).chain(run.waiting).for_each(|tuple| self.discard(tuple));
+                return Err(full);
             }
             if self.shard.as_ref().is_none_or(|shard| shard.is_home) {
                 self.single(&mut run, &tuple);

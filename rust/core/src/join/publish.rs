@@ -576,6 +576,9 @@ impl Hearing<'_> {
             None
         };
         let name = notification_id(&subscription.id, found);
+        if self.state.shard.as_ref().is_some_and(|shard| shard.has_told(&name)) {
+            return;
+        }
         let time = found.due.or_else(|| found.documents.iter().map(|document| document.time).max()).unwrap_or_default();
         if let (Some(stream), Some(text)) = (&subscription.publish, &text) {
             let cost = DOCUMENT + (text.len() / READ_BYTES) as u64;

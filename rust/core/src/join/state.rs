@@ -523,7 +523,8 @@ impl State {
 
     /// Keeps a tuple as long as something may join with it.
     pub(super) fn keep(&mut self, population: &Population, tuple: Tuple) {
-        let until = population.needed_until(&tuple, &self.values);
+        let stored_until = self.shard.as_ref().and_then(|shard| shard.timed_until(&tuple));
+        let until = population.needed_until(&tuple, &self.values).max(stored_until);
         if let Some(until) =
             until.filter(|_| population.has_deadlines() && population.timed_readers(tuple.source).is_some())
         {

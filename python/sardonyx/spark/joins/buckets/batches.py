@@ -1,7 +1,7 @@
 """What a stream decides for the joins of each micro-batch, recorded before it runs so that a replay decides the same.
 
-sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets and arrival time of batch N, the
-                                 repairs of the state that are `due` before it, and those that it has `left`
+sardonyx-buckets/batch-N.json    generation, plan, settings, number of buckets, arrival time and advance of batch N,
+                                 the repairs of the state that are `due` before it, and those that it has `left`
 sardonyx-buckets/plan-HASH.bin   each join's key, and since when it has run; a plan inherits from the one before
 
 Repairs are `moved`, the joins whose state goes to the serial bucket, and `void`, the marks of duplicates whose units
@@ -38,12 +38,14 @@ class BatchLog:
         self._allow_state_loss = allow_state_loss
         self._serial: set[str] = set()
 
-    def record(self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int) -> dict[str, Any]:
+    def record(
+        self, batch_id: int, offsets: bytes | None, generation: Generation, buckets: int, advance_us: int | None = None
+    ) -> dict[str, Any]:
         """The record of a batch; its `plan` is None until the first join. `buckets` counts for a new stream only."""
         # Spark does not fsync its log, so after a power cut a batch id may name other documents.
         identity = {"content_hash": generation.content_hash, "offsets": _digest(offsets or b"")}
         if (found := self._read(batch_id)) is not None and identity.items() <= found.items():
-            return {"due": {}} | found
+            return {"due": {}, "advance_us": None} | found
         before = self._read(batch_id - 1) or {}
         if batch_id > 0 and not before:
             if not self._allow_state_loss:
@@ -55,7 +57,7 @@ class BatchLog:
             if moved:
                 due["moved"] = sorted({*due.get("moved", ()), *moved})
         record = {"plan": plan, "buckets": before.get("buckets", buckets), "settings": self._settings, **identity}
-        record |= {"arrival_us": time.time_ns() // 1000, "due": due}
+        record |= {"arrival_us": time.time_ns() // 1000, "advance_us": advance_us, "due": due}
         self._folder.write_json(f"batch-{batch_id}.json", record)
         self._clean(batch_id)
         return record

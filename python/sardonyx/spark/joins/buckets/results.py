@@ -11,9 +11,18 @@ import numpy as np
 from pyspark.sql import DataFrame, SparkSession
 
 from sardonyx.spark.joins.buckets.task import REPEATED, REPORT, UNIQUE, unpack
-from sardonyx.spark.schemas import JOINED
+from sardonyx.spark.schemas import JOINED_WITH_KIND
 
-__all__ = ["bucket_count", "evaluate", "hot_key_warning", "latest_time", "repairs_left", "void_marks"]
+__all__ = [
+    "bucket_count",
+    "evaluate",
+    "hot_key_warning",
+    "latest_time",
+    "must_fire_again",
+    "next_deadline",
+    "repairs_left",
+    "void_marks",
+]
 
 DEFAULT_BUCKETS = 200
 
@@ -25,26 +34,41 @@ def bucket_count(spark: SparkSession) -> int:
 
 
 def evaluate(packets: DataFrame) -> tuple[DataFrame, list[dict[str, Any]]]:
-    """Compute cached packets; returns their rows of `schemas.JOINED`, and a report from each bucket."""
+    """Compute cached packets; returns their rows of `schemas.JOINED_WITH_KIND`, and a report from each bucket."""
 
     def of_kind(kind: int) -> DataFrame:
         return packets.where(f"kind = {kind}").selectExpr("content")
 
     reports = [json.loads(row[0]) for row in of_kind(REPORT).collect()]
     valid_rows = partial(unpack, void=void_marks(reports))
-    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED)
+    rows = of_kind(UNIQUE).mapInArrow(valid_rows, JOINED_WITH_KIND)
     if any(report["has_repeated"] for report in reports):
-        repeated = of_kind(REPEATED).mapInArrow(valid_rows, JOINED).selectExpr("*", "error.kind")
+        repeated = of_kind(REPEATED).mapInArrow(valid_rows, JOINED_WITH_KIND).selectExpr("*", "error.kind AS cause")
         rows = rows.union(
-            repeated.dropDuplicates(["document_id", "subscription_id", "notification_id", "kind"]).drop("kind")
+            repeated.dropDuplicates(["document_id", "subscription_id", "notification_id", "cause"]).drop("cause")
         )
     return rows, reports
 
 
 def void_marks(reports: Sequence[Mapping[str, Any]]) -> bytes:
-    """The marks of the duplicates that one bucket has recognised, and that others may have joined."""
-    marks = np.frombuffer(bytes.fromhex("".join(report["void"] for report in reports)), "<u8")
-    return np.unique(marks).tobytes()
+    """The marks of the duplicates that one bucket has recognised, and that others may have joined.
+
+    If there is one, the mark of all that time has fired in a stream's batch is void too.
+    """
+    void = "".join(report["void"] for report in reports)
+    return np.unique(np.frombuffer(bytes.fromhex(void and void + reports[0]["tentative"]), "<u8")).tobytes()
+
+
+def must_fire_again(reports: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether a batch's deadlines are put off to the next batch, because a void duplicate may have decided them."""
+    return any(report["void"] for report in reports) and bool(reports[0]["tentative"])
+
+
+def next_deadline(reports: Sequence[Mapping[str, Any]]) -> int | None:
+    """The time after which a stream needs a batch even without documents, in microseconds."""
+    if must_fire_again(reports):
+        return -(2**63)
+    return min((due for report in reports if (due := report["next_deadline_us"]) is not None), default=None)
 
 
 def latest_time(reports: Sequence[Mapping[str, Any]]) -> int | None:

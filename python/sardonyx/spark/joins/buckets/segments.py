@@ -1,7 +1,8 @@
 """The state of one bucket of a stream: immutable segments in Spark's state store, cached as files on the executor.
 
-The store maps names to bytes. `head` is JSON with the clock, the counters and the list of segments. A segment is named
-by its checksum, and stored as compressed pieces `<checksum>/<number>`. Spark commits all changes of a batch atomically.
+The store maps names to bytes. `head` is JSON with the clock, how far deadlines have fired, the counters and the list of
+segments. A segment is named by its checksum, and stored as compressed pieces `<checksum>/<number>`. Spark commits all
+changes of a batch atomically.
 """
 
 from __future__ import annotations
@@ -80,6 +81,8 @@ class BucketState:
         if self._head["format"] > FORMAT:
             raise JoinStateError("a newer release of Sardonyx wrote this join state: upgrade it on the executors")
         self.clock_us: int | None = self._head["clock_us"]
+        self.fired: dict[str, int] | None = self._head.get("fired")
+        """How far deadlines have fired, as `JoinBucket.finish` gave it; None while no join has deadlines."""
         self._entries: dict[str, _Entry] = dict(self._head["segments"])
         self._new: dict[str, pa.Buffer] = {}
         cache.mkdir(parents=True, exist_ok=True)
@@ -91,8 +94,8 @@ class BucketState:
         return [self._open(name) for name in self._entries]
 
     def watermark_us(self, lateness_us: int) -> int:
-        """The watermark after the last batch."""
-        return _watermark(self.clock_us, lateness_us)
+        """The watermark from which records are needed after the last batch."""
+        return _needed_from(_watermark(self.clock_us, lateness_us), self.fired)
 
     def discard(self, plan: _core.JoinPlan, is_serial: bool, void: bytes) -> None:
         """Drop the units of duplicates that the last batch joined; `void` has their marks."""
@@ -104,13 +107,17 @@ class BucketState:
     def receive(self, segments: Iterable[bytes], lateness_us: int) -> None:
         """Add segments that were carried over from other buckets."""
         for content in segments:
-            self._add(pa.py_buffer(content), self.watermark_us(lateness_us))
+            self._add(pa.py_buffer(content), watermark := self.watermark_us(lateness_us))
+            if self.fired is not None:  # their alarms have yet to ring, and no floor is theirs
+                rung_us, epoch = min(self.fired["rung_us"], watermark), self.fired["epoch"] + 1
+                self.fired = self.fired | {"rung_us": rung_us, "epoch": epoch}
 
     def commit(
         self, plan: _core.JoinPlan, is_serial: bool, summary: Mapping[str, Any], lateness_us: int
     ) -> dict[str, Any]:
         """Store what `JoinBucket.finish` gave, and compact; returns this bucket's part of `EachBatch.join_stats`."""
-        head, watermark = self._head, _watermark(summary["clock_us"], lateness_us)
+        head, reached = self._head, _watermark(summary["clock_us"], lateness_us)
+        watermark = _needed_from(reached, summary["fired"])
         self._entries = {name: entry for name, entry in self._entries.items() if entry["until_us"] >= watermark}
         sparse = self._sparse(plan, is_serial, watermark)
         self._add(summary["segment"], watermark)
@@ -121,7 +128,7 @@ class BucketState:
             self._add(merged, watermark)
         self._write()
         head.update({name: head[name] + summary[name] for name in _COUNTERS}, batches=head["batches"] + 1)
-        head.update(clock_us=summary["clock_us"], segments=self._entries)
+        head.update(clock_us=summary["clock_us"], fired=summary["fired"], segments=self._entries)
         self._store.updateValue(("head",), (json.dumps(head).encode(),))
         self._clean_cache()
         counts = {f"join_{name}": head[name] for name in _COUNTERS} | {
@@ -130,7 +137,7 @@ class BucketState:
             "join_state_bytes": sum(entry["bytes"] for entry in self._entries.values()),
             "join_state_segments": len(self._entries),
         }
-        return {"watermark_us": None if summary["clock_us"] is None else watermark, "counts": counts}
+        return {"watermark_us": None if summary["clock_us"] is None else reached, "counts": counts}
 
     def _sparse(self, plan: _core.JoinPlan, is_serial: bool, watermark: int) -> list[str]:
         """A segment that is mostly garbage and will not expire soon. Each batch samples two, in turn."""
@@ -210,6 +217,11 @@ class BucketState:
 
 def _watermark(clock_us: int | None, lateness_us: int) -> int:
     return -(2**63) if clock_us is None else max(clock_us - lateness_us, -(2**63))
+
+
+def _needed_from(watermark: int, fired: Mapping[str, int] | None) -> int:
+    """Records outlast the watermark by one batch if deadlines have fired, because those may have to fire again."""
+    return watermark if fired is None else min(watermark, fired["certain_us"])
 
 
 def _mapped(path: Path) -> pa.Buffer:

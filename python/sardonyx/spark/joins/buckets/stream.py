@@ -27,7 +27,15 @@ from sardonyx.spark.column.slot import Slot
 from sardonyx.spark.column.task import WitnessTask
 from sardonyx.spark.joins.buckets.batches import BatchLog
 from sardonyx.spark.joins.buckets.moving import carried_segments
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time, repairs_left
+from sardonyx.spark.joins.buckets.results import (
+    bucket_count,
+    evaluate,
+    hot_key_warning,
+    latest_time,
+    must_fire_again,
+    next_deadline,
+    repairs_left,
+)
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.joins.columns import witness_columns
 from sardonyx.spark.joins.timestamps import EventTimes, is_absent
@@ -37,7 +45,7 @@ from sardonyx.system.storage import Folder
 if TYPE_CHECKING:
     from pyspark import Broadcast
 
-__all__ = ["STATE_STORE", "BucketJoins"]
+__all__ = ["STATE_STORE", "BucketJoins", "check_spark"]
 
 _PROVIDER = "spark.sql.streaming.stateStore.providerClass"
 STATE_STORE = {
@@ -72,10 +80,13 @@ class BucketJoins:
         self._next_warning = time.monotonic()
         self.stats: Mapping[str, int | None] = {}
         """The sums over all buckets after the last batch."""
+        self.times: tuple[int | None, int | None] | None = None
+        """The largest timestamp, and a time before which no deadline is due; None until the buckets have run."""
 
-    def attach(self, documents: DataFrame, columns: tuple[str | Column | None, ...], is_new: bool) -> DataFrame:
-        """The stream to write with `foreachBatch`; raises `SettingsError` if this Spark cannot run it."""
-        _check(documents.sparkSession, is_new)
+    def attach(
+        self, documents: DataFrame, columns: tuple[str | Column | None, ...], ticks: DataFrame | None
+    ) -> DataFrame:
+        """The stream to write with `foreachBatch`, after `check_spark`. A row of `ticks` makes all buckets run."""
         _warn_if_random(documents)
         from sardonyx.spark.joins.buckets.processor import BucketProcessor
 
@@ -89,7 +100,12 @@ class BucketJoins:
             for _ in batches:  # Spark discards a worker that leaves input unread
                 pass
 
-        grouped = documents.select(*witness_columns(*columns)).mapInArrow(route, PACKETS).groupBy("label")
+        def tick(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            if sum(map(len, batches)) and (task := slot.value()) is not None:
+                yield task.tick()
+
+        routed = documents.select(*witness_columns(*columns)).mapInArrow(route, PACKETS)
+        grouped = (routed if ticks is None else routed.union(ticks.mapInArrow(tick, PACKETS))).groupBy("label")
         packets = grouped.transformWithStateInPandas(BucketProcessor(slot), PACKETS, "Append", "None")
         slot.bind(packets)
         renamed = packets.selectExpr(f"kind AS {_KIND}", f"content AS {_CONTENT}")
@@ -105,18 +121,23 @@ class BucketJoins:
             )
 
     def run(
-        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex
+        self, batch: DataFrame, batch_id: int, offsets: bytes | None, index: ShippedIndex, advance_us: int | None
     ) -> tuple[DataFrame, DataFrame | None]:
-        """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join."""
+        """Evaluate a cached batch; returns its documents, and its joined rows unless there has never been a join.
+
+        A batch without documents may have `advance_us`, before which it fires deadlines.
+        """
         spark, former, task = batch.sparkSession, self._plan, None
         spent, self._repairs = self._repairs, []
-        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark))
+        record = self._log.record(batch_id, offsets, index.generation, bucket_count(spark), advance_us)
         if (name := record["plan"]) is not None:
             if self._plan is None or self._plan[0] != name:
                 self._plan = name, spark.sparkContext.broadcast(self._log.plan(name))
             witnesses = WitnessTask(index.reference(), record["settings"], record["arrival_us"])
             was_dated = self._has_column and self._times.was_dated(batch_id)
-            task = BucketTask(witnesses, record["buckets"], self._ids, *self._plan, was_dated)
+            task = BucketTask(
+                witnesses, record["buckets"], self._ids, *self._plan, was_dated, advance_us=record["advance_us"]
+            )
             task = self._with_repairs(spark, batch_id, task, record["due"])
         self._slot.fill(task)
         if former is not None and former is not self._plan:
@@ -128,6 +149,12 @@ class BucketJoins:
         if reports:
             kinds = {name: any(report[name] for report in reports) for name in ("has_dated", "has_undated")}
             self._times.note(batch_id, **kinds)
+            self.times = latest_time(reports), next_deadline(reports)
+        if must_fire_again(reports):
+            _LOG.warning(
+                "batch %s repeats a document with other content or keys, so its deadlines fire with the next batch",
+                batch_id,
+            )
         self._small_times.see(latest_time(reports))
         counts: Counter[str] = Counter()
         for report in reports:
@@ -166,7 +193,8 @@ def _warn_if_random(documents: DataFrame) -> None:
         )
 
 
-def _check(spark: SparkSession, is_new: bool) -> None:
+def check_spark(spark: SparkSession, is_new: bool) -> None:
+    """Raise `SettingsError` or `MissingExtraError` if this Spark cannot run a stream's joins on the executors."""
     if SPARK < (4, 0) or is_connect(spark):
         raise SettingsError('joins_on="executors" needs Spark 4.0 or later, without Spark Connect, for a stream')
     if spark.version in ("4.0.0", "4.0.1"):  # some platforms have the fix under these numbers

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import warnings
+from dataclasses import replace
 
 from pyspark import StorageLevel
 from pyspark.sql import DataFrame
@@ -11,23 +12,32 @@ from sardonyx import compat
 from sardonyx.joins.small_times import SmallTimes
 from sardonyx.notification_ids import NotificationIds
 from sardonyx.spark.column.task import WitnessTask
-from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time
+from sardonyx.spark.joins.buckets.results import bucket_count, evaluate, hot_key_warning, latest_time, void_marks
 from sardonyx.spark.joins.buckets.task import PACKETS, BucketTask
 from sardonyx.spark.portability import is_connect
 
 __all__ = ["join_in_buckets"]
 
 
-def join_in_buckets(documents: DataFrame, witnesses: WitnessTask, ids: NotificationIds) -> DataFrame:
-    """Join documents that have the columns of `WitnessTask`, at once; the executors hold the result."""
-    task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids)
+def join_in_buckets(
+    documents: DataFrame, witnesses: WitnessTask, ids: NotificationIds, until_us: int | None, *, has_deadlines: bool
+) -> tuple[DataFrame, int]:
+    """Join documents that have the columns of `WitnessTask` at once, and fire what is due by `until_us`.
+
+    Returns the rows, which the executors hold, and the number of deadlines that are still open.
+    """
+    advance_us = None if until_us is None else until_us + 1
+    task = BucketTask(witnesses, bucket_count(documents.sparkSession), ids, advance_us=advance_us)
     # `applyInArrow` would do the same, but holds a whole bucket and its results in memory.
     grouped = documents.mapInArrow(task.route, PACKETS).repartition("label").sortWithinPartitions("label")
     rows, reports = evaluate(_held(grouped.mapInArrow(task.join_table, PACKETS)))
+    if has_deadlines and (void := void_marks(reports)):
+        # Dropping the rows of a duplicate is not enough, since it may have suppressed an absence or changed a total.
+        rows, reports = evaluate(_held(grouped.mapInArrow(replace(task, skipped=void).join_table, PACKETS)))
     SmallTimes().see(latest_time(reports))
     if warning := hot_key_warning(reports, task.buckets):
         warnings.warn(warning, stacklevel=compat.caller_level())
-    return rows
+    return rows, sum(report["open_deadlines"] for report in reports)
 
 
 def _held(frame: DataFrame) -> DataFrame:

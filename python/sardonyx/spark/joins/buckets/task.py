@@ -4,7 +4,7 @@ Everything between the stages, and after them, travels as a few large binary *pa
 each document, and a result that many subscriptions share is expanded only when it is read.
 
 Each joined row has the *marks* of the batch's documents that it depends on. `unpack` drops the rows with a *void* mark,
-which is that of a duplicate; see rust/core/src/join/buckets/marks.rs.
+which is that of a duplicate; see rust/core/src/join/buckets/marks.rs, and for deadlines alarms.rs there.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ PACKETS = "label int, kind int, content binary"
 SERIAL = -1
 """The label of the serial bucket."""
 
-PARCEL, UNIQUE, REPEATED, REPORT, DATED, UNDATED = range(6)
+PARCEL, UNIQUE, REPEATED, REPORT, DATED, UNDATED, TICK = range(7)
 """Kinds of packet: witnesses for a bucket; joined rows; rows that another bucket may give too; counters, as JSON; and
-without content, that the timestamp column has a value, and that a document has no timestamp."""
+without content, that the timestamp column has a value, that a document has no timestamp, and that buckets are to run
+also without documents."""
 
 PACKET_BYTES = (1024 if SPARK >= (4, 1) else 64) * 1024
 """Size at which a packet is sent. Older Sparks put 10,000 rows into one Arrow batch, whatever their size."""
@@ -61,6 +62,7 @@ Packet = tuple[int, int, bytes]
 
 _PLANS: dict[tuple[_core.Index, str | None], _core.JoinPlan] = {}
 _CACHED_PLANS = 2
+_REPORTED = ("units", "hot_keys", "clock_us", "next_deadline_us", "open_deadlines")
 _MARKS = pa.field("marks", pa.list_(pa.uint64()))
 
 
@@ -77,9 +79,13 @@ class BucketTask:
     was_dated: bool = False
     """Whether the timestamp column had a value in an earlier batch."""
     void: Broadcast[bytes] | None = None
-    """The void marks of the last batch, whose units are still in the state."""
+    """The void marks of a stream's last batch, whose units are still in the state."""
     carried: tuple[Broadcast[bytes], ...] = ()
     """Segments from `carry`, for the serial bucket."""
+    advance_us: int | None = None
+    """What is due before this time fires after the documents. A table's default includes its largest timestamp."""
+    skipped: bytes = b""
+    """The void marks that a first pass over a table has found."""
 
     def route(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 1: from the columns of `WitnessTask` to packets."""
@@ -117,6 +123,10 @@ class BucketTask:
         if has_undated:
             yield _batch([(SERIAL, UNDATED, b"")])
 
+    def tick(self) -> pa.RecordBatch:
+        """Packets that make every bucket run."""
+        return _batch([(label, TICK, b"") for label in labels(self.buckets)])
+
     def join_table(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Stage 2 of a table, for packets that are sorted by label."""
         packets = (packet for batch in batches for packet in zip(*batch.to_pydict().values(), strict=True))
@@ -127,15 +137,19 @@ class BucketTask:
         """Stage 2: join all packets of one bucket, with the `state` of a stream."""
         parcels, signs = yield from _gather(packets)
         plan, number, lateness_us = self._plan(), labels(self.buckets).index(label), self.witnesses.state["lateness_us"]
-        if not len(parcels) and DATED not in signs:  # otherwise all buckets run
+        if not len(parcels) and not signs & {DATED, TICK}:  # otherwise all buckets run
             return
-        if state is not None and self.void is not None:
-            state.discard(plan, label == SERIAL, self.void.value)
+        void = self.skipped if self.void is None else self.void.value
+        if state is not None and void:
+            state.discard(plan, label == SERIAL, void)
         if state is not None and label == SERIAL:
             state.receive((segment.value for segment in self.carried), lateness_us)
-        earlier = (None, None) if state is None else (state.clock_us, state.segments())
+        clock_us, segments, fired = (
+            (None, None, None) if state is None else (state.clock_us, state.segments(), state.fired)
+        )
         settings, is_dated = _core.JoinState(**self.witnesses.state), self.was_dated or DATED in signs
-        bucket = plan.bucket(settings, parcels, number, self.buckets, self.witnesses.arrival_us, is_dated, *earlier)
+        batch = (parcels, number, self.buckets, self.witnesses.arrival_us, is_dated)
+        bucket = plan.bucket(settings, *batch, clock_us, segments, fired, self.advance_us, void)
         has_repeated = False
         while chunk := bucket.next_chunk(2 * PACKET_BYTES):
             if chunk["undated"]:
@@ -146,11 +160,12 @@ class BucketTask:
                     has_repeated |= kind == REPEATED
                     yield from ((label, kind, content) for content in _pack(self._rows(chunk, said)))
         summary = bucket.finish()
-        report = {name: summary[name] for name in ("units", "hot_keys", "clock_us")} | {
+        report = {name: summary[name] for name in _REPORTED} | {
             "has_repeated": has_repeated,
             "has_dated": DATED in signs,
             "has_undated": UNDATED in signs,
             "void": summary["void"].hex(),
+            "tentative": summary["tentative"].hex(),
         }
         if state is not None:
             report |= state.commit(plan, label == SERIAL, summary, lateness_us)
@@ -189,7 +204,7 @@ class BucketTask:
 
 
 def unpack(batches: Iterable[pa.RecordBatch], void: bytes) -> Iterator[pa.RecordBatch]:
-    """From the content of packets to rows of `schemas.JOINED`, in batches of bounded size; `void` marks are sorted."""
+    """From the content of packets to rows of `frames.FLAT`, in batches of bounded size; `void` marks are sorted."""
     reduce_task_overhead()
     for content in (content for batch in batches for content in batch.column(0)):
         for marked in pa.ipc.open_stream(content.as_py()):
@@ -244,11 +259,11 @@ def _murmur3(value: int) -> int:
 
 
 def _gather(packets: Iterable[Packet]) -> Generator[Packet, None, tuple[pa.Array, set[int]]]:
-    """Return the parcels as one array of bytes, and which of `DATED` and `UNDATED` came; pass other packets on."""
+    """Return the parcels as one array of bytes, and the kinds of the packets without content; pass others on."""
     with tempfile.TemporaryFile(dir=scratch_directory()) as file:
         parcels, size, signs = [], 0, set()
         for packet in packets:
-            if packet[1] in (DATED, UNDATED):
+            if packet[1] in (DATED, UNDATED, TICK):
                 signs.add(packet[1])
                 continue
             if packet[1] != PARCEL:

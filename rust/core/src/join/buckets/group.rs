@@ -1,11 +1,13 @@
 //! The keys of the subscriptions that run together: in the hash buckets, or in the serial bucket.
 
 use super::keys::{Keyed, Side};
+use super::shard::TIMED;
 use super::{Map, Set};
 use crate::join::Population;
 use crate::join::parts::{EdgeId, OperandId, Parts, QueryId, SourceId};
 use crate::join::query::{QueryKey, Subscription};
 use crate::join::trie::SetTrie;
+use crate::xscl::ast::OperatorKind;
 use std::sync::Arc;
 
 /// Each key costs a copy of a tuple. So once two patterns have this many, a query reuses the key of one with fewer
@@ -13,6 +15,11 @@ use std::sync::Arc;
 const OWN_KEYS: usize = 4;
 /// From this many on, it reuses a key whatever its window.
 const MOST_KEYS: usize = 32;
+
+/// The operands of some equalities that are left (0) or right (1) of their operator.
+fn operands(parts: &Parts, edges: &[EdgeId], role: usize) -> Vec<OperandId> {
+    edges.iter().map(|edge| &parts.edges[*edge]).map(|edge| [edge.left, edge.right][role]).collect()
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Group {
@@ -26,6 +33,16 @@ pub(super) struct Group {
     pub(super) repeating: Set<SourceId>,
     /// The left and right side of the key of each last step.
     pub(super) owners: Map<QueryId, [usize; 2]>,
+    /// For each source of queries with deadlines, their longest window.
+    pub(super) timed_windows: Map<SourceId, i64>,
+    /// The keys of `NEXT` and absence queries, as places among their equalities: for a query's subscriptions (false), and
+    /// for the chains that go on with the query (true), which may have different keys.
+    pub(super) partitions: Map<(QueryId, bool), Vec<Vec<usize>>>,
+    /// Whether a chain partitions such a query by only some of its equalities. A bucket then has whole keys that do not
+    /// hash to its number.
+    pub(super) has_partial_keys: bool,
+    /// Whether a query has the operator `NEXT`, for which several keys can give the same result.
+    pub(super) has_next: bool,
     pub(super) sides: Vec<Side>,
     side_ids: Map<Vec<OperandId>, usize>,
     /// Sides by their newest operand, which tends to be the least shared.
@@ -70,19 +87,32 @@ impl Group {
         keys: &[Vec<EdgeId>],
     ) {
         self.members.insert(subscription.id.clone(), since);
-        let last = subscription.last_step();
+        let (parts, last) = (population.parts(), subscription.last_step());
         for (step, edges) in subscription.steps.iter().zip(keys) {
             let query = &population.queries()[*step].key;
             for source in query.left.into_iter().chain([query.right]) {
                 self.sources.entry(source).and_modify(|known| *known = since.min(*known)).or_insert(since);
-                if query.left.is_none() {
-                    self.singles.insert(source);
-                } else if population.queries()[last].repeats {
+                if query.needs_time() {
+                    let longest = self.timed_windows.entry(source).or_insert(query.window);
+                    *longest = query.window.max(*longest);
+                }
+                if query.left.is_some() && population.queries()[last].repeats {
                     self.repeating.insert(source);
                 }
             }
-            if query.left.is_some() {
-                let sides = [0, 1].map(|role| self.side(population.parts(), edges, role));
+            if let Some(total) = &query.total {
+                let side = self.side(parts, total.keys.to_vec());
+                (side.is_routed, side.roles[TIMED]) = (true, true);
+            } else if query.left.is_none() {
+                self.singles.insert(query.right);
+            } else if query.needs_time() {
+                self.add_timed(parts, (*step, *step != last), query, edges);
+            } else {
+                let sides = [0, 1].map(|role| self.side_id(parts, operands(parts, edges, role)));
+                for (role, id) in sides.into_iter().enumerate() {
+                    let side = &mut self.sides[id];
+                    (side.is_routed, side.roles[role]) = (true, true);
+                }
                 if *step == last {
                     self.owners.insert(last, sides);
                 }
@@ -90,17 +120,33 @@ impl Group {
         }
     }
 
-    fn side(&mut self, parts: &Parts, edges: &[EdgeId], role: usize) -> usize {
-        let edges = edges.iter().map(|edge| &parts.edges[*edge]);
-        let mut operands: Vec<OperandId> = edges.map(|edge| [edge.left, edge.right][role]).collect();
+    /// Adds a `NEXT` or an absence. Its tuples are routed by the equalities of `key`, and loaded by all of its equalities.
+    fn add_timed(&mut self, parts: &Parts, member: (QueryId, bool), query: &QueryKey, key: &[EdgeId]) {
+        let places: Vec<usize> = key.iter().filter_map(|edge| query.edges.iter().position(|own| own == edge)).collect();
+        self.has_partial_keys |= places.len() < query.edges.len();
+        self.has_next |= query.kind == OperatorKind::Next;
+        let known = self.partitions.entry(member).or_default();
+        if !known.contains(&places) {
+            known.push(places);
+            for role in 0..2 {
+                self.side(parts, operands(parts, key, role)).is_routed = true;
+                self.side(parts, operands(parts, &query.edges, role)).roles[TIMED] = true;
+            }
+        }
+    }
+
+    fn side(&mut self, parts: &Parts, operands: Vec<OperandId>) -> &mut Side {
+        let id = self.side_id(parts, operands);
+        &mut self.sides[id]
+    }
+
+    fn side_id(&mut self, parts: &Parts, mut operands: Vec<OperandId>) -> usize {
         operands.sort_unstable();
-        let id = *self.side_ids.entry(operands).or_insert_with_key(|operands| {
+        *self.side_ids.entry(operands).or_insert_with_key(|operands| {
             self.by_operand.entry(operands[operands.len() - 1]).or_default().push(self.sides.len());
             self.sides.push(Side::new(parts, operands.clone()));
             self.sides.len() - 1
-        });
-        self.sides[id].roles[role] = true;
-        id
+        })
     }
 
     /// The sides under which a tuple may have keys.

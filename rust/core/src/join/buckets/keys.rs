@@ -5,7 +5,7 @@
 use crate::join::bounds::{Bound, measure_of};
 use crate::join::parts::{DefinitionId, OperandId, Parts};
 use crate::join::tuple::Tuple;
-use crate::join::values::{Values, key_of};
+use crate::join::values::{ValueId, Values, key_of, whole_texts, whole_value};
 use crate::join::witnesses::{Binding, UnitWitness};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,6 +19,16 @@ pub(super) type Keys = Option<SmallVec<[u64; 2]>>;
 
 /// Hashes by the place of their binding.
 type Rows = SmallVec<[(u32, u64); 2]>;
+
+/// The key that has these values.
+pub(super) fn key_hash(key: impl Iterator<Item = ValueId>, values: &Values) -> u64 {
+    key.map(|value| xxh3_64(values.key(value))).fold(0, u64::wrapping_add)
+}
+
+/// The key of a total, whose values are given as one whole value.
+pub(super) fn total_key(key: &str) -> u64 {
+    whole_texts(key).map(|text| xxh3_64(&key_of(&whole_value([text])))).fold(0, u64::wrapping_add)
+}
 
 /// A tuple, before or after it enters a state.
 pub(super) trait Keyed {
@@ -98,8 +108,11 @@ impl Keyed for Passing<'_> {
 #[derive(Debug)]
 pub(super) struct Side {
     pub(super) operands: Vec<OperandId>,
-    /// Whether some query has it left of its operator, and whether some has it right.
-    pub(super) roles: [bool; 2],
+    /// Whether tuples are sent to the buckets of its keys.
+    pub(super) is_routed: bool,
+    /// Whether some query has it left of its operator, whether some has it right, and whether it is the whole key of a
+    /// query with deadlines, which needs the tuples of both sides.
+    pub(super) roles: [bool; 3],
     root: Node,
 }
 
@@ -128,7 +141,7 @@ impl Side {
             }
             node.operands.push(index);
         }
-        Side { operands, roles: [false; 2], root }
+        Side { operands, is_routed: false, roles: [false; 3], root }
     }
 
     /// One key for each choice of nodes that the pattern allows: `line[sku][count]` has one for each line.

@@ -2,12 +2,14 @@
 //!
 //! A [`Plan`] gives each query a partition key. [`route`] sends each tuple to the buckets of its key values, and a
 //! [`Bucket`] joins one batch of them with the ordinary [`State`](super::State). Earlier batches are in immutable
-//! [`Segment`]s, from which only the partners of new tuples are loaded.
+//! [`Segment`]s, from which only the partners of new tuples are loaded, and the keys whose deadlines are due.
 //!
 //! Streams keep plans and segments in their checkpoints. So their encodings, the key hashes, [`bucket_of`] and the
 //! choice of keys for chains are a stored format.
 
+mod alarms;
 mod bucket;
+mod floors;
 mod group;
 mod hot;
 mod keys;
@@ -18,6 +20,7 @@ mod route;
 mod segment;
 mod shard;
 
+pub use alarms::Fired;
 pub use bucket::{Batch, Bucket, Chunk, Summary, Traced};
 pub use marks::Marks;
 pub use plan::{Plan, Serial, serial_reason};

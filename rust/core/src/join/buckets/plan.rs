@@ -107,7 +107,7 @@ fn chain_keys(
 struct Entry {
     since: u64,
     is_serial: bool,
-    /// The names of the equalities in its key, if it has two blocks.
+    /// The names of the equalities in its key, if it has two blocks and no deadlines.
     key: Vec<u64>,
 }
 
@@ -186,7 +186,7 @@ impl Plan {
             let inherited = before.filter(|entry| entry.is_serial == reason.is_some());
             if before.is_none() {
                 version = next_version;
-            } else if inherited.is_none() && last.left.is_some() {
+            } else if inherited.is_none() && (last.left.is_some() || last.needs_time()) {
                 moved.push(subscription.id.clone());
             }
             let since = before.map(|entry| entry.since);
@@ -197,7 +197,7 @@ impl Plan {
         for (inherited, last, subscription, identity, is_serial, chain, since) in placed {
             let group = &mut groups[usize::from(is_serial)];
             let mut key = Vec::new();
-            let keys = if subscription.steps.len() == 1 && last.left.is_some() {
+            let keys = if subscription.steps.len() == 1 && last.left.is_some() && !last.needs_time() {
                 let named = |entry: &Entry| -> Read<Vec<EdgeId>> {
                     let name = |edge: EdgeId| {
                         if has_written_names { written_name(subscription.last_step(), edge) } else { edge_names[&edge] }

@@ -1,6 +1,7 @@
-//! The records of segments: tuples, and the documents that were seen. They name parts, so any generation reads them.
+//! The records of segments: tuples, and notes of some [`Kind`]. They name parts, so any generation reads them.
 //!
-//! A record starts with the last watermark at which it is needed, the name of its source, and its plan's version.
+//! A record starts with the last watermark at which it is needed. A tuple goes on with the name of its source and its
+//! plan's version, and a note with its kind.
 
 use super::Map;
 use super::plan::{Plan, Written};
@@ -9,20 +10,39 @@ use crate::join::names::{Name, Names};
 use crate::join::parts::{Parts, SourceId};
 use crate::join::saved::{read_text, write_text};
 use crate::join::state::name_hash;
+use crate::join::time::MOMENTS;
 use crate::join::tuple::{Cell, NOT_POSTED, Part, Tuple};
 use crate::join::witnesses::Binding;
 use crate::join::{Population, State};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::Xxh3Default;
 
-/// In place of a source's name: the record only marks a document as seen.
-const SEEN: u64 = 0;
+/// The kinds of notes. Their numbers stand in place of a source's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A document was seen.
+    Seen = 0,
+    /// A key has a deadline.
+    Alarm = 1,
+    /// Time has fired something that can be derived again.
+    Told = 2,
+    /// A document may be missing.
+    Doubt = 3,
+    /// The keys with deadlines that a batch has loaded.
+    Loaded = 4,
+    /// The earlier tuples of a key are settled.
+    Floor = 5,
+}
+
+const KINDS: [Kind; 6] = [Kind::Seen, Kind::Alarm, Kind::Told, Kind::Doubt, Kind::Loaded, Kind::Floor];
+/// In place of an operand's name: the value is [`Tuple::since`].
+const SINCE: u64 = 0;
 /// A binding is the name of its definition, its parent and its node.
 const BINDING_BYTES: usize = 16;
 
-/// The first 64 bits of a name; never [`SEEN`].
+/// The first 64 bits of a name; never the number of a [`Kind`].
 pub(super) fn short(name: Name) -> u64 {
-    word(&name, 0).max(1)
+    word(&name, 0).max(KINDS.len() as u64)
 }
 
 /// The little-endian 64-bit word with this index.
@@ -59,14 +79,61 @@ impl PartNames {
             operands: Table::new(parts.operands.iter().map(|(id, _)| (id, names.operand(id)))),
         }
     }
+
+    pub(super) fn source(&self, id: SourceId) -> u64 {
+        self.sources.names[&id]
+    }
 }
 
 pub(super) fn until(record: &[u8]) -> i64 {
     word(record, 0).cast_signed()
 }
 
+/// The kind of a note; `None` for a tuple.
+pub(super) fn kind(record: &[u8]) -> Option<Kind> {
+    KINDS.into_iter().find(|kind| *kind as u64 == word(record, 1))
+}
+
 pub(super) fn is_tuple(record: &[u8]) -> bool {
-    word(record, 1) != SEEN
+    kind(record).is_none()
+}
+
+pub(super) fn note(kind: Kind, until: i64, content: impl FnOnce(&mut Writer)) -> Vec<u8> {
+    let mut writer = Writer { bytes: Vec::with_capacity(96) };
+    writer.signed(until);
+    writer.large(kind as u64);
+    content(&mut writer);
+    writer.bytes
+}
+
+/// What a note says.
+pub(super) fn content(note: &[u8]) -> &[u8] {
+    &note[16..]
+}
+
+/// Under what a segment lists an alarm. These index keys have the order of the times, in steps of about a millisecond,
+/// and fill so small a part of all keys that a range of them has hardly any hashes.
+pub(super) fn alarm_key(time: i64) -> u64 {
+    (time.clamp(*MOMENTS.start(), *MOMENTS.end()).abs_diff(*MOMENTS.start())) >> 10
+}
+
+/// The latest timestamp in a tuple's record.
+pub(super) fn time(record: &[u8]) -> Read<i64> {
+    let (mut reader, mut latest) = (Reader::new(&record[24..]), i64::MIN);
+    let parts = reader.small()?;
+    if parts == 1 {
+        return reader.signed();
+    }
+    for _ in 0..parts {
+        latest = latest.max(read_identity(&mut reader)?.0);
+        skip_root(&mut reader)?;
+    }
+    Ok(latest)
+}
+
+fn skip_root(reader: &mut Reader<'_>) -> Read<()> {
+    reader.small()?;
+    reader.option(|reader| reader.take(1).and_then(|_| reader.block())).map(|_| ())
 }
 
 /// The source of a tuple's record, unless the population no longer has it.
@@ -87,8 +154,7 @@ pub(super) fn written<'p>(plan: &'p Plan, record: &[u8]) -> Read<Option<&'p Writ
     reader.take(24)?;
     for _ in 0..reader.small()? {
         read_identity(&mut reader)?;
-        reader.small()?;
-        reader.option(|reader| reader.take(1).and_then(|_| reader.block()))?;
+        skip_root(&mut reader)?;
     }
     for _ in 0..reader.length()? {
         let name = word(reader.take(BINDING_BYTES)?, 0);
@@ -121,16 +187,12 @@ pub(super) fn read_identity<'a>(reader: &mut Reader<'a>) -> Read<Identity<'a>> {
 }
 
 pub(super) fn seen(document: Identity<'_>) -> Vec<u8> {
-    let mut writer = Writer { bytes: Vec::with_capacity(96) };
-    writer.signed(document.0);
-    writer.large(SEEN);
-    write_identity(&mut writer, document);
-    writer.bytes
+    note(Kind::Seen, document.0, |writer| write_identity(writer, document))
 }
 
 pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State, tuple: &Tuple, until: i64) {
     writer.signed(until);
-    writer.large(names.sources.names[&tuple.source]);
+    writer.large(names.source(tuple.source));
     writer.large(tuple.version);
     writer.small(tuple.parts.len() as u32);
     for part in &tuple.parts {
@@ -149,6 +211,11 @@ pub(super) fn write_tuple(writer: &mut Writer, names: &PartNames, state: &State,
         writer.large(names.operands.names[&cell.operand]);
         writer.small(cell.binding);
         writer.block(state.values.key(cell.value));
+    }
+    if tuple.since > 0 {
+        writer.large(SINCE);
+        writer.small(0);
+        writer.block(&tuple.since.to_le_bytes());
     }
 }
 
@@ -184,12 +251,14 @@ pub(super) fn read_tuple(record: &[u8], names: &PartNames, population: &Populati
         let definition = names.definitions.ids.get(&reader.large()?).copied().unwrap_or(u32::MAX);
         Ok(Binding { definition, parent: reader.small()?, node: reader.small()? })
     })?;
-    let mut cells = Vec::with_capacity(1);
+    let (mut cells, mut since) = (Vec::with_capacity(1), 0);
     while !reader.is_empty() {
         let (name, binding, key) = (reader.large()?, reader.small()?, reader.block()?);
-        if let Some(&operand) = names.operands.ids.get(&name) {
+        if name == SINCE {
+            since = Reader::new(key).large()?;
+        } else if let Some(&operand) = names.operands.ids.get(&name) {
             cells.push(Cell { operand, binding, value: state.values.acquire_key(key), place: NOT_POSTED });
         }
     }
-    Ok(state.restored(population, source, version, latest, parts, bindings, cells))
+    Ok(Tuple { since, ..state.restored(population, source, version, latest, parts, bindings, cells) })
 }

@@ -22,6 +22,8 @@ pub(super) const COPIED: u8 = 4;
 pub(super) const REPEATS: u8 = 8;
 /// Not a document, only a timestamp for the watermark: every bucket gets the largest.
 pub(super) const CLOCK: u8 = 16;
+/// The document was refused for its size, and has only the roots of its tuples. Any bucket may lack it as a partner.
+pub(super) const REFUSED: u8 = 32;
 
 const ROUTED_BYTES: usize = 16 << 20;
 
@@ -90,6 +92,11 @@ pub fn route<'m>(
             let (needed, limit) = (tuples.map(copy_bytes).sum(), settings.state_bytes);
             if needed > limit {
                 refused.push((number, Refusal::Full(StateFull { needed, limit })));
+                if plan.population().has_deadlines() {
+                    let (witnesses, flags) = (&roots(&witnesses), REFUSED | undated);
+                    let entry = Entry { document: (time, stream, id), content: 0, route: 0, witnesses, flags };
+                    parcels.iter_mut().for_each(|parcel| entry.write(parcel));
+                }
                 continue;
             }
         }
@@ -129,6 +136,24 @@ pub fn route<'m>(
 
 type Refused = Vec<(u32, Refusal)>;
 
+/// One tuple for each source of a document, with nothing but its root.
+fn roots(witnesses: &Witnesses<'_>) -> Vec<u8> {
+    let mut tuples: Vec<UnitWitness<'_>> = Vec::new();
+    for UnitWitness { source, bindings, .. } in &witnesses.tuples {
+        if tuples.iter().all(|known| known.source != *source) {
+            tuples.push(UnitWitness {
+                source: *source,
+                bindings: bindings[..1].to_vec(),
+                values: Vec::new(),
+                text: None,
+            });
+        }
+    }
+    let mut writer = Writer::default();
+    write_witnesses(&mut writer, tuples.iter(), &[]);
+    writer.bytes
+}
+
 /// About what one copy of a tuple takes.
 fn copy_bytes(tuple: &UnitWitness<'_>) -> usize {
     let values: usize = tuple.values.iter().map(|value| value.value.len() + 16).sum();
@@ -140,7 +165,7 @@ fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>,
     let (spread, serial) = (plan.group(false), plan.group(true));
     targets.clear();
     for (index, tuple) in witnesses.tuples.iter().enumerate() {
-        for side in spread.sides_of(tuple) {
+        for side in spread.sides_of(tuple).filter(|side| side.is_routed) {
             match side.keys(tuple) {
                 Some(keys) => targets.extend(keys.into_iter().map(|key| (bucket_of(key, buckets), index))),
                 None => targets.extend((0..buckets).map(|bucket| (bucket, index))),
@@ -152,6 +177,10 @@ fn find_targets(plan: &Plan, buckets: u32, home: u32, witnesses: &Witnesses<'_>,
     if !witnesses.unsearched.is_empty() {
         // Both kinds of bucket report their undecided subscriptions.
         targets.extend([(home, usize::MAX), (buckets, usize::MAX)]);
+        if !spread.timed_windows.is_empty() {
+            // The document may be a partner for any key.
+            targets.extend((0..buckets).map(|bucket| (bucket, usize::MAX)));
+        }
     } else if targets.is_empty() {
         targets.push((home, usize::MAX));
     }

@@ -5,9 +5,10 @@
 //! slot, and the [`FOOTER`].
 
 use super::Set;
-use super::record::{self, word};
+use super::record::{self, Kind, word};
 use crate::index::bytes::{Malformed, Read, Writer};
 use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -95,6 +96,22 @@ impl Segment {
         pairs.iter().take_while(move |pair| word(*pair, 0) == key).map(|pair| word(pair, 1) as usize)
     }
 
+    /// The alarms of some times, in the order of their index keys.
+    pub(super) fn alarms(&self, times: Range<i64>) -> impl Iterator<Item = &[u8]> {
+        let (pairs, last) = (self.pairs(), record::alarm_key(times.end));
+        let pairs = &pairs[pairs.partition_point(|pair| word(pair, 0) < record::alarm_key(times.start))..];
+        let records =
+            pairs.iter().take_while(move |pair| word(*pair, 0) <= last).map(|pair| self.record(word(pair, 1) as usize));
+        records
+            .filter(move |record| record::kind(record) == Some(Kind::Alarm) && times.contains(&record::until(record)))
+    }
+
+    /// The earliest time of an alarm, from some time on.
+    pub(super) fn first_alarm(&self, from: i64) -> Option<i64> {
+        let some = record::until(self.alarms(from..i64::MAX).next()?);
+        self.alarms(from..some).map(record::until).chain([some]).min()
+    }
+
     /// The offset of each record, once for each of its keys.
     pub(super) fn offsets(&self) -> impl Iterator<Item = usize> {
         self.pairs().iter().map(|pair| word(pair, 1) as usize)
@@ -150,10 +167,10 @@ impl Builder {
         self.pairs.extend(keys.into_iter().map(|key| (key, self.writer.bytes.len())));
         self.writer.block(record);
         self.until = self.until.max(record::until(record));
-        if record::is_tuple(record) {
-            self.tuples += 1;
-        } else {
-            self.latest_seen = self.latest_seen.max(record::until(record));
+        match record::kind(record) {
+            None => self.tuples += 1,
+            Some(Kind::Seen) => self.latest_seen = self.latest_seen.max(record::until(record)),
+            Some(_) => {}
         }
     }
 

@@ -1,10 +1,12 @@
 //! What makes a [`State`] one bucket among several: it loads partners from segments, and owns only some results.
 
+use super::alarms::{Alarms, Key, alarm};
+use super::floors::Floors;
 use super::hot::{HotKeys, describe};
 use super::keys::{Keys, Passing, Side, smallest_common};
 use super::marks::Origins;
 use super::plan::Plan;
-use super::record;
+use super::record::{self, Kind};
 use super::segment::{Builder, Segment};
 use super::{Map, Set, bucket_of};
 use crate::index::bytes::{Read, Writer};
@@ -12,7 +14,7 @@ use crate::join::parts::{QueryId, SourceId};
 use crate::join::state::StateFull;
 use crate::join::tuple::Tuple;
 use crate::join::upgrade::{Merger, upgraded};
-use crate::join::values::Values;
+use crate::join::values::{TupleId, Values};
 use crate::join::{Population, Settings, State};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -25,8 +27,12 @@ const FEW_CELLS: usize = 32;
 /// About what a loaded tuple takes beyond its record.
 const LOADED_BYTES: usize = 256;
 
-/// Under what a segment lists the tuples with a key (`None`: wide ones) left or right of an operator.
-fn index_key(key: Option<u64>, role: usize) -> u64 {
+/// The role of the tuples on either side of a query with deadlines.
+pub(super) const TIMED: usize = 2;
+
+/// Under what a segment lists the tuples with a key (`None`: wide ones) in a role: left or right of an operator, or
+/// [`TIMED`].
+pub(super) fn index_key(key: Option<u64>, role: usize) -> u64 {
     xxh3_64_with_seed(&key.unwrap_or_default().to_le_bytes(), role as u64)
 }
 
@@ -47,9 +53,16 @@ pub fn carry(
     let steps = moved.iter().filter_map(|id| population.find(id)).flat_map(|subscription| &subscription.steps);
     let queries = steps.map(|step| &population.queries()[*step].key);
     let sources: Set<SourceId> = queries.flat_map(|query| query.left.into_iter().chain([query.right])).collect();
-    let serial = Shard::new(plan.clone(), 1, 1, Vec::new());
+    let serial = Shard::new(plan.clone(), 1, 1, Some(Vec::new()));
+    let has_deadlines = sources.iter().any(|source| plan.group(true).timed_windows.contains_key(source));
     let (mut builder, mut state) = (Builder::default(), State::new(settings));
-    for (record, _) in segment.records(void) {
+    for (record, keys) in segment.records(void) {
+        if let Some(kind) = record::kind(record) {
+            if has_deadlines && matches!(kind, Kind::Told | Kind::Doubt) && record::until(record) >= watermark {
+                builder.add(keys, record);
+            }
+            continue;
+        }
         let is_wanted = record::source(plan, record).is_some_and(|source| sources.contains(&source));
         if is_wanted && record::is_live(plan, true, watermark, record) {
             let tuple = match record::source(plan, record).zip(record::written(plan, record)?) {
@@ -64,6 +77,11 @@ pub fn carry(
             let keys = serial.index_keys(&(&tuple, &state.values));
             if !keys.is_empty() {
                 builder.add(keys, record);
+                // The keys of a chain differ here, so all of them get an alarm that cannot be too late.
+                for key in serial.timed_keys(&(&tuple, &state.values)) {
+                    let (index_keys, record) = alarm(tuple.time.max(watermark), key);
+                    builder.add(index_keys, &record);
+                }
                 // A bucket with a tuple of a document must never admit a duplicate of that document.
                 for document in tuple.parts.iter().map(|part| &state.documents[part.document]) {
                     if document.time >= watermark {
@@ -80,10 +98,13 @@ pub fn carry(
 
 #[derive(Debug)]
 pub(crate) struct Shard {
-    plan: Arc<Plan>,
+    pub(super) plan: Arc<Plan>,
     number: u32,
     buckets: u32,
-    segments: Vec<Segment>,
+    pub(super) is_table: bool,
+    pub(super) segments: Vec<Segment>,
+    pub(super) alarms: Alarms,
+    pub(super) floors: Floors,
     /// Index keys whose records are loaded.
     fetched: Set<u64>,
     /// The loaded records, by segment and offset.
@@ -93,7 +114,7 @@ pub(crate) struct Shard {
     /// What was loaded of the records of earlier releases.
     merger: Merger,
     /// Whether there are wide tuples to load, by role.
-    has_wide: [bool; 2],
+    has_wide: [bool; 3],
     /// What loading everything takes, once a wide tuple has asked for it.
     all_bytes: Option<usize>,
     /// The same for index keys that did not fit.
@@ -107,14 +128,20 @@ pub(crate) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn new(plan: Arc<Plan>, number: u32, buckets: u32, segments: Vec<Segment>) -> Shard {
-        let has_wide = [0, 1].map(|role| segments.iter().any(|one| one.find(index_key(None, role)).next().is_some()));
+    /// A table has no segments.
+    pub(super) fn new(plan: Arc<Plan>, number: u32, buckets: u32, segments: Option<Vec<Segment>>) -> Shard {
+        let (is_table, segments) = (segments.is_none(), segments.unwrap_or_default());
+        let has_wide =
+            [0, 1, TIMED].map(|role| segments.iter().any(|one| one.find(index_key(None, role)).next().is_some()));
         let (fetched, loaded, cached_keys, hot, all_bytes, refused, is_home) = Default::default();
         Shard {
             plan,
             number,
             buckets,
+            is_table,
             segments,
+            alarms: Alarms::default(),
+            floors: Floors::default(),
             fetched,
             loaded,
             loaded_hashes: Set::default(),
@@ -129,11 +156,11 @@ impl Shard {
         }
     }
 
-    fn is_serial(&self) -> bool {
+    pub(super) fn is_serial(&self) -> bool {
         self.number == self.buckets
     }
 
-    fn has_key(&self, key: u64) -> bool {
+    pub(super) fn has_key(&self, key: u64) -> bool {
         self.is_serial() || bucket_of(key, self.buckets) == self.number
     }
 
@@ -163,51 +190,75 @@ impl Shard {
         smallest_common(left, right).is_some_and(|key| self.has_key(key))
     }
 
-    /// The keys of a tuple that belong to this bucket, sorted; `None` where it is wide.
-    fn own_keys<'a>(&self, plan: &'a Plan, tuple: &'a (&Tuple, &Values)) -> SmallVec<[(Option<u64>, &'a Side); 4]> {
-        let mut own = SmallVec::<[_; 4]>::new();
-        for side in plan.group(self.is_serial()).sides_of(tuple) {
-            match side.keys(tuple) {
-                Some(keys) => {
-                    own.extend(keys.into_iter().filter(|key| self.has_key(*key)).map(|key| (Some(key), side)))
+    /// The keys of a tuple in this bucket, sorted and once for each role; `None` where it is wide.
+    fn own_keys<'a>(&self, plan: &'a Plan, tuple: &'a (&Tuple, &Values)) -> SmallVec<[(Key, usize, &'a Side); 4]> {
+        let (group, mut own) = (plan.group(self.is_serial()), SmallVec::<[_; 4]>::new());
+        for side in group.sides_of(tuple) {
+            let keys = side.keys(tuple);
+            for role in (0..=TIMED).filter(|role| side.roles[*role]) {
+                let is_own = |key: &&u64| self.has_key(**key) || (role == TIMED && group.has_partial_keys);
+                match &keys {
+                    Some(keys) => own.extend(keys.iter().filter(is_own).map(|key| (Some(*key), role, side))),
+                    None => own.push((None, role, side)),
                 }
-                None => own.push((None, side)),
             }
         }
-        own.sort_by_key(|(key, _)| *key);
+        own.sort_by_key(|(key, ..)| *key);
         own
+    }
+
+    /// Those of them under which it may have deadlines.
+    pub(super) fn timed_keys(&self, tuple: &(&Tuple, &Values)) -> impl Iterator<Item = Key> + use<> {
+        let own = self.own_keys(&self.plan, tuple).into_iter();
+        own.filter(|(_, role, _)| *role == TIMED).map(|(key, ..)| key).collect::<SmallVec<[Key; 2]>>().into_iter()
     }
 
     /// Under what a segment of this bucket lists a tuple.
     fn index_keys(&self, tuple: &(&Tuple, &Values)) -> SmallVec<[u64; 4]> {
-        let own = self.own_keys(&self.plan, tuple).into_iter();
-        own.flat_map(|(key, side)| (0..2).filter(|role| side.roles[*role]).map(move |role| index_key(key, role)))
-            .collect()
+        self.own_keys(&self.plan, tuple).into_iter().map(|(key, role, _)| index_key(key, role)).collect()
     }
 
     /// Loads the stored tuples that a new one may join, or none if the state has no room for all.
-    pub(crate) fn fetch(&mut self, population: &Population, state: &mut State, tuple: &Tuple) -> Result<(), StateFull> {
+    fn fetch(&mut self, population: &Population, state: &mut State, tuple: &Tuple) -> Result<Vec<TupleId>, StateFull> {
         let plan = self.plan.clone();
-        let (mut wanted, mut is_wide) = (SmallVec::<[u64; 4]>::new(), false);
+        let (mut wanted, mut timed, mut is_wide) = (SmallVec::new(), SmallVec::<[Key; 2]>::new(), false);
         let (keyed, mut counted) = ((tuple, &state.values), None);
-        for (key, side) in self.own_keys(&plan, &keyed) {
+        for (key, role, side) in self.own_keys(&plan, &keyed) {
             is_wide |= key.is_none();
             if let Some(key) = key.filter(|key| tuple.parts.len() == 1 && counted.replace(*key) != Some(*key)) {
                 self.hot.count(key, || describe(population, side, keyed, key));
             }
-            for opposite in (0..2).filter(|opposite| side.roles[1 - opposite]) {
-                wanted.push(index_key(key, opposite));
-                wanted.extend(self.has_wide[opposite].then(|| index_key(None, opposite)));
-            }
+            let partners = if role == TIMED { TIMED } else { 1 - role };
+            wanted.push(index_key(key, partners));
+            wanted.extend(self.has_wide[partners].then(|| index_key(None, partners)));
+            timed.extend((role == TIMED).then_some(key));
         }
+        if self.is_table {
+            return Ok(Vec::new());
+        }
+        let limit = state.settings().state_bytes;
+        self.load_floors(&timed);
+        self.load(population, state, wanted, is_wide, limit).inspect(|_| self.alarms.load(timed))
+    }
+
+    /// Loads the tuples under some index keys, or all if `is_wide`; none if the state would then exceed the limit.
+    pub(super) fn load(
+        &mut self,
+        population: &Population,
+        state: &mut State,
+        mut wanted: SmallVec<[u64; 4]>,
+        is_wide: bool,
+        limit: usize,
+    ) -> Result<Vec<TupleId>, StateFull> {
+        let (plan, mut loaded) = (self.plan.clone(), Vec::new());
         let check = |bytes: usize| {
-            let (needed, limit) = (state.memory_bytes() + bytes, state.settings().state_bytes);
+            let needed = state.memory_bytes() + bytes;
             if bytes > 0 && needed > limit { Err(StateFull { needed, limit }) } else { Ok(()) }
         };
         if let Some(bytes) = self.all_bytes.filter(|bytes| is_wide || *bytes == 0) {
             check(bytes)?;
             if bytes == 0 {
-                return Ok(());
+                return Ok(loaded);
             }
         }
         wanted.sort_unstable();
@@ -220,11 +271,13 @@ impl Shard {
                 found.extend(segment.offsets().map(|offset| (number, offset)));
             }
             for key in &wanted {
-                segment.find(*key).for_each(|offset| found.push((number, offset)));
+                let is_below =
+                    |offset| self.floors.of(*key).is_some_and(|floor| self.is_below(segment.record(offset), floor));
+                found.extend(segment.find(*key).filter(|offset| !is_below(*offset)).map(|offset| (number, offset)));
             }
         }
         if found.is_empty() {
-            return Ok(());
+            return Ok(loaded);
         }
         found.sort_unstable();
         found.dedup();
@@ -263,13 +316,13 @@ impl Shard {
             self.loaded.insert(place);
             let tuple = Tuple { serial: self.loaded.len() as u64, ..read.expect("a record of a verified segment") };
             match written {
-                None => _ = state.keep_until(population, tuple, i64::MAX),
+                None => loaded.push(state.keep_until(population, tuple, i64::MAX)),
                 Some(written) => self.merger.keep(&written.upgrade, population, state, tuple, i64::MAX),
             }
         }
         self.fetched.extend(wanted);
         self.loaded_hashes.extend(hashes);
-        Ok(())
+        Ok(loaded)
     }
 
     /// Whether an earlier batch had the document of a [`record::seen`]; with a `route`, whether it went to those buckets.
@@ -282,17 +335,20 @@ impl Shard {
         }
     }
 
-    /// A segment with what is new in the state and needed at this watermark.
-    pub(super) fn flush(&self, state: &State, watermark: i64) -> Option<Vec<u8>> {
-        let (mut builder, mut scratch) = (Builder::default(), Writer::default());
+    /// Adds what is new in the state and needed at this watermark.
+    pub(super) fn flush(&self, state: &State, watermark: i64, builder: &mut Builder) {
+        let mut scratch = Writer::default();
         for (_, tuple) in state.tuples.iter().filter(|(_, tuple)| tuple.serial > FIRST_NEW) {
-            let until = self.plan.population().needed_until(tuple, &state.values).unwrap_or(i64::MIN);
+            let until = self.plan.population().needed_until(tuple, &state.values).max(self.timed_until(tuple));
+            let until = until.unwrap_or(i64::MIN);
             let keys = self.index_keys(&(tuple, &state.values));
             if until >= watermark && !keys.is_empty() {
                 scratch.bytes.clear();
                 record::write_tuple(&mut scratch, &self.plan.names, state, tuple, until);
                 let marks = self.origins.marks(tuple.parts.iter().map(|part| &*state.documents[part.document].id));
-                builder.add(keys.into_iter().chain(marks), &scratch.bytes);
+                let tentative =
+                    self.alarms.tentative.filter(|(_, serial)| tuple.serial > *serial).map(|(mark, _)| mark);
+                builder.add(keys.into_iter().chain(marks).chain(tentative), &scratch.bytes);
             }
         }
         for document in state.seen().filter(|(time, ..)| *time >= watermark) {
@@ -300,6 +356,15 @@ impl Shard {
             let routed = self.origins.route(document.2).map(|route| xxh3_64_with_seed(&record, route));
             builder.add(routed.into_iter().chain([xxh3_64(&record)]), &record);
         }
-        builder.finish()
+    }
+}
+
+impl State {
+    /// In a bucket, loads the stored tuples that a new one may join, or none if there is no room for all.
+    pub(crate) fn fetch(&mut self, population: &Population, tuple: &Tuple) -> Result<(), StateFull> {
+        let Some(mut shard) = self.shard.take() else { return Ok(()) };
+        let loaded = shard.fetch(population, self, tuple);
+        self.shard = Some(shard);
+        loaded.map(|loaded| self.recall(population, loaded))
     }
 }

@@ -143,6 +143,9 @@ impl State {
         let first_constant = first_right + shape.right.measure_count();
         for row in &lefts {
             let key = shape.left.key(row);
+            if self.shard.as_ref().is_some_and(|shard| !shard.may_decide(key, &self.values, left.time)) {
+                continue;
+            }
             let from = rights.partition_point(|(_, right)| shape.right.key(right) < key);
             let mut matches: SmallVec<[Match<'_>; 2]> = SmallVec::new();
             for (partner, right) in rights[from..].iter().take_while(|(_, right)| shape.right.key(right) == key) {

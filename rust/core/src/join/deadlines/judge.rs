@@ -90,7 +90,7 @@ impl State {
                     },
                 )?;
                 let doubt = self.doubt_of(population, case, watch, due);
-                return self.add_hits(population, case, watch, None, &members, doubt, &mut verdict);
+                return self.add_hits(population, case, watch, None, &mut members, doubt, &mut verdict);
             }
             for found in case.matches.iter().filter(|found| found.gap == elapsed && found.satisfied.is_some()) {
                 if watch.partners[found.partner].is_waiting {
@@ -104,7 +104,7 @@ impl State {
                             i64::MAX
                         },
                     )?;
-                    self.add_hits(population, case, watch, Some(found), &members, None, &mut verdict)?;
+                    self.add_hits(population, case, watch, Some(found), &mut members, None, &mut verdict)?;
                 }
             }
             Some(())
@@ -122,10 +122,14 @@ impl State {
         case: &mut Case<'_>,
         watch: &Watch,
         found: Option<&Match<'_>>,
-        members: &[(Member, u64)],
+        members: &mut SmallVec<[(Member, u64); 4]>,
         doubt: Option<Excess>,
         verdict: &mut Verdict,
     ) -> Option<()> {
+        if let Some(shard) = &self.shard {
+            let key = case.row.map(|row| case.shape.left.key(row));
+            members.retain(|(own, _)| shard.decides((own.query, own.is_link), key, &self.values, watch.due));
+        }
         let Some((first, _)) = members.first() else { return Some(()) };
         let Some(row) = case.row.filter(|_| doubt.is_none()) else {
             let excess = doubt.unwrap_or(Excess::Cost(self.settings.cost_limit));
@@ -177,7 +181,10 @@ impl State {
             (Some(source), [Some(left), Some(right)]) if member.is_link => {
                 let mut link = Link::new(population, query, source, left, right, &nodes);
                 (link.version, link.since) = (link.version.min(newest), since);
-                fired.links.push(link);
+                let pair = self.shard.is_some().then(|| self.found(member.query, sides, nodes));
+                if self.shard.as_mut().zip(pair).is_none_or(|(shard, pair)| shard.is_new_link(source, &pair, due)) {
+                    fired.links.push(link);
+                }
             }
             _ => {
                 let found = self.found(member.query, sides, nodes);

@@ -117,7 +117,8 @@ impl State {
 
     fn open_watch(&mut self, id: TupleId, awaited: Awaited, shapes: &[Shape]) {
         let (left, mut shortest) = (&self.tuples[id], None);
-        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(0, &mut shortest));
+        let from = self.shard.as_ref().filter(|_| !awaited.is_next).map_or(0, |shard| shard.shortest_open(left.time));
+        self.cases(shapes, awaited.is_next, left, &[], |case| case.shortest(from, &mut shortest));
         if let Some(shortest) = shortest.filter(|_| self.watches.find(id, awaited).is_none()) {
             let longest = shapes.iter().map(Shape::longest).fold(0, i64::max);
             let due = if awaited.is_next { IDLE } else { left.time.saturating_add(shortest) };

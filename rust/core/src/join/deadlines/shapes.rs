@@ -147,6 +147,8 @@ impl TimedReaders {
                 groups[number].extend(links.map(|(_, since)| (Member { query: id, is_link: true }, *since)));
             }
         }
+        // In a bucket, the subscriptions that run elsewhere have the largest version.
+        groups.iter_mut().for_each(|members| members.retain(|(_, since)| *since < u64::MAX));
         for members in groups.iter().filter(|members| !members.is_empty()) {
             let awaited = Awaited::by(&population.queries()[members[0].0.query].key);
             readers.shapes.entry(awaited).or_default().push(Shape::new(population, members));

@@ -7,7 +7,7 @@ use crate::join::parts::SourceId;
 use crate::join::slab::Slab;
 use crate::join::state::State;
 use crate::join::timers::{TIMER_BYTES, Task, Timer};
-use crate::join::tuple::DocumentId;
+use crate::join::tuple::{DocumentId, Tuple};
 use crate::join::values::TupleId;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -222,6 +222,16 @@ impl State {
                 self.pack(own);
             }
         }
+    }
+
+    /// The left tuple of a watch in a bucket, where no tuple is packed.
+    pub(in crate::join) fn watched_tuple(&self, id: u32) -> &Tuple {
+        &self.tuples[self.watches.all[id].left]
+    }
+
+    /// The same for all watches.
+    pub(in crate::join) fn watched_tuples(&self) -> impl Iterator<Item = &Tuple> {
+        self.watches.all.iter().map(|(id, _)| self.watched_tuple(id))
     }
 
     /// The left and the right source of a watch.

@@ -79,7 +79,8 @@ impl State {
         let Some(moment) = self.totals.take(id, time) else { return Fired::default() };
         let entry = &self.totals.entries[id];
         let (step, mut crossed) = (Step::new(&entry.series, time, &moment.rows), Vec::new());
-        let searches = self.totals.grouping(id).thresholds.find(&step, &mut crossed);
+        let is_judged = self.shard.as_ref().is_none_or(|shard| shard.judges_total(&entry.key, time));
+        let searches = if is_judged { self.totals.grouping(id).thresholds.find(&step, &mut crossed) } else { 0 };
         crossed.retain(|one| moment.reported.binary_search(&one.condition).is_err());
         let mut fired = Fired::default();
         if !crossed.is_empty() {

@@ -4,7 +4,7 @@ use super::crossings::Crossed;
 use super::groupings::{Grouping, GroupingKey, Groupings};
 use super::moment::{MOMENT_BYTES, Moment, Row};
 use super::series::Series;
-use crate::join::parts::{OperandId, SourceId};
+use crate::join::parts::SourceId;
 use crate::join::population::Population;
 use crate::join::slab::Slab;
 use crate::join::timers::{Task, Timer, Timers};
@@ -84,10 +84,10 @@ impl Ledger {
         ]
     }
 
-    /// The timestamps that wait for time to pass, each with its key operands and their values as one whole value.
-    pub fn open_keys(&self) -> impl Iterator<Item = (i64, &[OperandId], &str)> {
+    /// The timestamps that wait for time to pass, each with the values of its keys as one whole value.
+    pub fn open_keys(&self) -> impl Iterator<Item = (i64, &str)> {
         let open = self.moments.iter().filter(|(_, moment)| moment.is_open());
-        open.map(|((id, time), _)| (*time, &self.grouping(*id).key.keys[..], &*self.entries[*id].key))
+        open.map(|((id, time), _)| (*time, &*self.entries[*id].key))
     }
 
     /// The source that a series reads.

@@ -96,7 +96,10 @@ impl Rows {
         };
         let (document, node) = (&state.documents[tuple.parts[0].document], tuple.bindings[binding as usize].node);
         let origin = Some(Origin { id: document.id.clone(), stream: document.stream.clone(), node });
-        let key = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
+        let key: String = keys.iter().map(|cell| state.values.whole(cell.value)).collect();
+        if state.shard.as_ref().is_some_and(|shard| !shard.has_total(&key)) {
+            return;
+        }
         self.rows.push((grouping.clone(), key, Row { version: tuple.version, value, origin }));
     }
 }

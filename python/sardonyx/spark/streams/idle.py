@@ -1,0 +1,150 @@
+"""Letting the time of joins pass while a stream gets no documents, by the rule in `sardonyx.joins.idle`.
+
+While deadlines are open, a thread of the driver counts the time for which the query runs, and writes a tick when the
+first deadline is due. Only a batch that has nothing but ticks advances, so a backlog is always joined first. The time
+of the advance is logged with that batch, like its documents.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Mapping
+from typing import Any
+from weakref import WeakValueDictionary
+
+from pyspark.errors import PySparkException
+
+from sardonyx.joins.idle import Idle, Uptime
+from sardonyx.settings import JoinSettings
+from sardonyx.spark.portability import Py4JError
+from sardonyx.spark.streams.logs import SparkLogs
+from sardonyx.spark.streams.ticks import Ticks, unshared
+from sardonyx.system.storage import Folder
+
+__all__ = ["IdleTime"]
+
+POLL_S = 0.5
+SAVE_S = 10.0
+"""How often the uptime is saved. A crash delays deadlines by at most this time."""
+STALL_US = 30_000_000
+"""A query that has not been seen to reach its sources for so long is down. Spark reports an idle query every 10 s."""
+LONGEST_PAUSE_S = 10.0
+"""Ticks are `JoinSettings.grace` apart, but at most this time. Spark logs the name of each tick for good."""
+
+_FILE = "sardonyx-idle.json"
+"""`uptime_us`, the two fields of `idle`, and the time of the first deadline as `next_us`."""
+
+_LATEST: WeakValueDictionary[str, IdleTime] = WeakValueDictionary()
+"""By checkpoint. A restarted query keeps its id, so an earlier watcher would take the query for its own."""
+
+_LOG = logging.getLogger("sardonyx")
+
+
+class IdleTime:
+    """The idle time of one streaming query, whose joins keep their state below `home`. Thread-safe."""
+
+    def __init__(self, ticks: Ticks, home: Folder, settings: JoinSettings) -> None:
+        """Continue with what an earlier query has saved, and watch for this query if deadlines are open."""
+        if (former := _LATEST.get(home.uri)) is not None:
+            former.close()
+        _LATEST[home.uri] = self
+        self.ticks, self._settings = ticks, settings
+        self._home, self._logs = unshared(home, ticks.spark), SparkLogs(unshared(ticks.logs.folder, ticks.spark))
+        saved = self._saved()
+        self._uptime, self._idle = Uptime(STALL_US, saved.get("uptime_us", 0)), Idle(*saved.get("idle", ()))
+        self._next_us: int | None = saved.get("next_us")
+        self._lock, self._closed = threading.Lock(), threading.Event()
+        self._is_watching = self._awaits_batch = False
+        self._save_at = self._tick_at = time.monotonic()
+        self._query_id: str | None = None
+        self._last_progress: str | None = None
+        self._watch()
+
+    def time_us(self) -> int | None:
+        """The time to advance to in a batch that has only ticks; None before the first document."""
+        with self._lock:
+            return self._idle.time_us(self._settings, self._uptime.total_us)
+
+    def note(self, times: tuple[int | None, int | None] | None) -> None:
+        """Record the largest timestamp and the first deadline after a batch, if known, before Spark commits it."""
+        with self._lock:
+            clock_us, next_us = times or (self._idle.clock_us, self._next_us)
+            before = self._idle, self._next_us
+            self._idle, self._next_us = self._idle.seeing(clock_us, self._uptime.total_us), next_us
+            self._awaits_batch = False
+            if before != (self._idle, next_us) and (next_us is not None or before[1] is not None):
+                self._save()
+            self._watch()
+
+    def close(self) -> None:
+        """Stop counting and ticking."""
+        with self._lock:
+            self._closed.set()
+
+    def _watch(self) -> None:
+        if self._next_us is not None and not self._is_watching:
+            self._is_watching = True
+            self._uptime.pause()
+            threading.Thread(target=self._run, name="sardonyx-idle", daemon=True).start()
+
+    def _run(self) -> None:
+        while not self._closed.wait(POLL_S) and self.ticks.spark.sparkContext._jsc is not None:
+            try:
+                query = self._query()
+                is_up, has_backlog = (False, False) if query is None else self._look_at(query)
+            except (Py4JError, PySparkException, OSError):  # Spark is being stopped, or cannot be asked just now
+                query, is_up, has_backlog = None, False, False
+            with self._lock:
+                if self._next_us is None or self._closed.is_set():
+                    self._is_watching = False
+                    return
+                if query is None:
+                    self._uptime.pause()
+                    self._awaits_batch = False
+                elif is_up:
+                    self._count(self._next_us, has_backlog)
+
+    def _count(self, next_us: int, has_backlog: bool) -> None:
+        """Count the time since the query was last seen to run, and tick if a deadline is due."""
+        self._uptime.tick(time.monotonic_ns() // 1000)
+        time_us, now = self._idle.time_us(self._settings, self._uptime.total_us), time.monotonic()
+        is_due = time_us is not None and next_us < time_us
+        try:
+            if now >= self._save_at:
+                self._save()
+            if is_due and not has_backlog and not self._awaits_batch and now >= self._tick_at:
+                self._tick_at = now + min(self._settings.grace.total_seconds(), LONGEST_PAUSE_S)
+                self.ticks.write()
+                self._awaits_batch = True
+        except OSError as error:
+            self._tick_at = now + LONGEST_PAUSE_S
+            _LOG.warning("deadlines wait, because the checkpoint cannot be written: %s", error)
+
+    def _query(self) -> Any:
+        """The query, if it is running."""
+        self._query_id = self._query_id or self._logs.query_id()
+        return None if self._query_id is None else self.ticks.spark.streams.get(self._query_id)
+
+    def _look_at(self, query: Any) -> tuple[bool, bool]:
+        """Whether the query reaches its sources, and whether Kafka has records that Spark has not taken."""
+        progress = query.lastProgress or {"timestamp": None, "sources": ()}
+        has_progressed, self._last_progress = progress["timestamp"] != self._last_progress, progress["timestamp"]
+        # Spark stays in these states for as long as a source does not answer.
+        is_asking = query.status["message"].startswith(("Getting offsets", "Initializing"))
+        behind = (
+            (dict(source).get("metrics") or {}).get("maxOffsetsBehindLatest", 0) for source in progress["sources"]
+        )
+        return has_progressed or not is_asking, any(map(float, behind))
+
+    def _saved(self) -> Mapping[str, Any]:
+        try:
+            return self._home.read_json(_FILE) or {}
+        except ValueError:
+            _LOG.warning("%s is damaged: open deadlines wait for the next document", self._home / _FILE)
+            return {}
+
+    def _save(self) -> None:
+        self._save_at = time.monotonic() + SAVE_S
+        self._home.write_json(_FILE, {"uptime_us": self._uptime.total_us, "idle": self._idle, "next_us": self._next_us})

@@ -1,0 +1,296 @@
+"""WHERE, NEXT, absences and totals in hash buckets give the rows of a `Broker`, with bounded work and state."""
+
+from collections import Counter
+from dataclasses import replace
+from datetime import timedelta
+from random import Random
+
+import pytest
+
+pytest.importorskip("pyspark")
+from sardonyx import Broker, Document, JoinSettings, Limits, Subscription
+from sardonyx.model import to_microseconds
+from tests.property.profiles import SEED, rounds
+from tests.support.drivers import join_runs
+from tests.support.drivers.join_buckets import Cluster, Oracle
+from tests.support.generators.joins_over_time import scenario_over_time
+from tests.support.generators.mixed_joins import START
+from tests.support.oracles.joins import TooManyError
+
+UNSHIPPED = "S/order[id->a] NOT FOLLOWED BY{a = b, 10 s} S/ship[id->b]"
+CHANGED = "S/order[id->a][n->p] NEXT{a = b WHERE p != q, 1 min} S/order[id->b][n->q]"
+TWICE = "S/order[id->k] GROUP{k, 1 min} HAVING count() >= 2"
+LATE = JoinSettings(lateness=timedelta(seconds=3))
+
+
+def at(second):
+    return to_microseconds(START + timedelta(seconds=second))
+
+
+def documents(name, ids, second, more="", stream="S"):
+    time = START + timedelta(seconds=second)
+    return [
+        Document(f"{name}{second}-{n}", f"<{name}><id>{id_}</id>{more}</{name}>", stream, time)
+        for n, id_ in enumerate(ids)
+    ]
+
+
+class Both:
+    """A cluster that is compared with a broker after each batch."""
+
+    def __init__(self, folder, *queries, settings=LATE, buckets=5, limits=None):
+        self.oracle, self.cluster = Oracle(settings, limits), Cluster(folder, settings, buckets, limits)
+        self.put_off = 0
+        self.change([Subscription(query, query, "xscl") for query in queries])
+
+    def change(self, subscriptions):
+        self.oracle.change(subscriptions)
+        self.cluster.change(subscriptions)
+
+    def publish(self, batch):
+        found = self.cluster.publish(batch)
+        if self.cluster.fires_again:
+            self.put_off += 1
+            found += self.cluster.advance(None)
+        return self._compared(found, self.oracle.publish(batch))
+
+    def advance(self, time_us):
+        alarm_us = self.cluster.next_deadline_us
+        found = self._compared(self.cluster.advance(time_us), self.oracle.advance(time_us))
+        assert not found or alarm_us < time_us, "a stream would not have ticked"
+        assert self.cluster.next_deadline_us is None or self.cluster.next_deadline_us >= time_us
+        return found
+
+    def _compared(self, found, wanted):
+        assert (found - wanted, wanted - found) == ({}, {})
+        return found
+
+
+def scenarios(count):
+    for seed in range(SEED, SEED + count):
+        made = scenario_over_time(seed)
+        try:
+            join_runs.expected(made, most=600)
+        except TooManyError:
+            continue
+        yield seed, made
+
+
+def changed(active, action):
+    if action.subscription is None:
+        return {name: one for name, one in active.items() if name != action.name}
+    new = Subscription(**join_runs.subscribed(action.subscription, action.text), language="xscl")
+    wanted = active | {new.subscription_id: new}
+    return active if Broker().register_many(list(wanted.values())).refused else wanted
+
+
+def distinct(messages):
+    """Of a batch's duplicates with different content, Spark and a broker may choose different ones."""
+    seen = {}
+    return [seen.setdefault((d.stream, d.document_id, d.timestamp), d) for d in map(join_runs.document, messages)]
+
+
+@rounds(30, 1500)
+def test_random_streams(tmp_path, count):
+    met = Counter()
+    for seed, made in scenarios(count):
+        settings, random = join_runs.settings(made.lateness_us).joins, Random(seed)
+        both, active, earlier = Both(tmp_path / str(seed), settings=settings, buckets=1 + seed % 5), {}, []
+        for action in made.actions:
+            if action.kind in ("register", "unregister"):
+                both.change(list((active := changed(active, action)).values()))
+            elif active and action.kind == "advance" and earlier:
+                met.update(advanced=both.advance(action.time_us).total())
+            elif active and action.messages:
+                conflict = [replace(random.choice(earlier), xml=random.choice(earlier).xml)] if earlier else []
+                batch = distinct([*action.messages, *conflict[: random.random() < 0.3]])
+                first = both.cluster.attempt(batch) if random.random() < 0.1 else None
+                put_off = both.put_off
+                met.update(row[-2] for row in both.publish(batch).elements() if isinstance(row[-1], int))
+                assert first in (None, both.cluster.stores) or both.put_off > put_off, "a retry writes the same state"
+                earlier = [*earlier, *action.messages][-6:]
+        met.update(put_off=both.put_off)
+    assert min(met[name] for name in ("advanced", "absence", "total", "put_off")) > 0, met
+
+
+@rounds(20, 1000)
+def test_random_tables(tmp_path, count):
+    compared = 0
+    for seed, made in scenarios(count):
+        active = {}
+        for action in filter(lambda action: action.kind == "register", made.actions):
+            active = changed(active, action)
+        both = Both(tmp_path, settings=JoinSettings(), buckets=1 + seed % 5)
+        both.change(list(active.values()))
+        if active and (table := distinct(made.messages)):
+            end_us = max(message.timestamp_us for message in made.messages) + 1
+            given_us = (None, end_us + 3_000_000)[seed % 2]
+            found = both.cluster.publish(table, as_table=True, advance_us=given_us)
+            wanted = both.oracle.publish(table) + both.oracle.advance(given_us or end_us)
+            assert (found - wanted, wanted - found) == ({}, {}), seed
+            compared += found.total()
+    assert compared > count
+
+
+def test_a_duplicate_with_other_keys_suppresses_no_absence_and_counts_in_no_total(tmp_path):
+    both = Both(tmp_path, UNSHIPPED, TWICE, f"{TWICE} PUBLISH other")
+    both.publish(documents("order", range(20), 0) + documents("order", range(100, 120), 1))
+    both.publish(documents("ship", range(200, 220), 2))
+    conflicts = documents("order", range(20), 1) + documents("ship", range(20), 2)
+    found = both.publish(conflicts + documents("other", [0], 30))
+    assert both.put_off == 1
+    assert Counter(row[1] for row in found) == {UNSHIPPED: 40}
+
+
+def test_deadlines_that_were_put_off_fire_although_each_batch_has_a_conflict(tmp_path):
+    cluster, found = Cluster(tmp_path, JoinSettings(), 5), []
+    cluster.change([Subscription("j", UNSHIPPED, "xscl")])
+    for second in range(0, 100, 20):
+        conflicts = documents("ship", range(9), second) + documents("ship", range(9, 18), second)
+        found.append(cluster.publish(documents("order", ["x"], second) + conflicts))
+        assert cluster.fires_again
+    assert [[row[0] for row in rows] for rows in found] == [[], [], ["order0-0"], ["order20-0"], ["order40-0"]]
+
+
+def test_of_conflicting_duplicates_in_a_table_exactly_one_counts(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(), 5)
+    cluster.change([Subscription("j", UNSHIPPED, "xscl")])
+    ships = documents("ship", range(20), 1) + documents("ship", range(20, 40), 1)
+    found = cluster.publish(documents("order", range(40), 0) + ships, as_table=True, advance_us=at(11))
+    assert sorted(int(row[0].partition("-")[2]) % 20 for row in found) == list(range(20))
+
+
+def test_a_table_counts_its_open_deadlines(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(), 5)
+    cluster.change([Subscription("j", UNSHIPPED, "xscl")])
+    table = documents("order", range(5), 0) + documents("order", range(5, 25), 1) + documents("ship", range(8, 11), 10)
+    assert cluster.publish(table, as_table=True).total() == 5
+    assert sum(report["open_deadlines"] for report in cluster.reports) == 17
+
+
+def test_each_key_of_a_document_is_decided_by_itself(tmp_path):
+    both = Both(tmp_path, UNSHIPPED, CHANGED, TWICE, buckets=2)
+    many = "".join(f"<id>{n}</id>" for n in range(1, 12))
+    both.publish(documents("order", [0], 0, f"{many}<n>1</n>"))
+    both.publish(documents("ship", range(6), 1) + documents("order", [3], 1, "<id>4</id><id>5</id><n>2</n>"))
+    found = both.publish(documents("order", [7], 20, "<n>3</n>")) + both.advance(at(100))
+    assert Counter(row[1] for row in found.elements()) == {UNSHIPPED: 6 + 3 + 1, CHANGED: 2, TWICE: 4}
+
+
+def test_what_an_advance_has_reported_is_not_repeated(tmp_path):
+    chain = f"{CHANGED} FOLLOWED BY{{b = c, 1 min}} S/ship[id->c]"
+    both = Both(tmp_path, UNSHIPPED, CHANGED, TWICE, chain)
+    both.publish(documents("order", range(9), 0, "<n>1</n>") + documents("order", range(9), 1, "<n>2</n>"))
+    assert both.advance(at(20)).total() == 18 + 9 + 9
+    assert both.publish(documents("ship", range(9), 2)).total() == 9
+    assert not both.advance(at(21))
+    assert both.publish(documents("ship", range(9), 30)).total() == 9
+
+
+def test_open_deadlines_move_to_the_serial_bucket(tmp_path):
+    both = Both(tmp_path, UNSHIPPED, TWICE)
+    both.publish(documents("order", range(20), 0) + documents("order", range(20), 5))
+    assert both.advance(at(12)).total() == 20 + 20
+    both.change(
+        [*both.oracle.subscriptions, Subscription("p", "SELECT <ship>{$x/*}</ship> FROM T/draft->x PUBLISH S", "xscl")]
+    )
+    assert len(both.cluster.plan.moved) == 2
+    both.publish(documents("draft", range(5), 6, stream="T"))
+    assert both.publish(documents("other", [0], 30)).total() == 15
+
+
+@pytest.mark.parametrize("cause", ["cost_limit", "state_limit"])
+def test_a_partner_that_met_a_limit_elsewhere_leaves_absences_undecided(tmp_path, cause):
+    settings = JoinSettings(state_bytes=100_000) if cause == "state_limit" else JoinSettings()
+    cluster = Cluster(tmp_path, settings, 5, Limits(cost_limit=5000) if cause == "cost_limit" else None)
+    cluster.change([Subscription("j", UNSHIPPED, "xscl")])
+    cluster.publish(documents("order", range(20), 0))
+    cluster.publish(documents("ship", [0], 1, "".join(f"<id>{n}</id>" for n in range(1, 9000))))
+    cluster.publish(documents("order", range(20), 2))
+    found = cluster.advance(at(60))
+    undecided = {row[0] for row in found if row[2] == cause}
+    assert undecided == {f"order0-{n}" for n in range(20)}
+    assert {row[0] for row in found} - undecided == {f"order2-{n}" for n in range(20)}
+
+
+def test_a_batch_loads_only_its_own_keys_and_those_that_are_due(tmp_path):
+    both = Both(tmp_path, UNSHIPPED.replace("10 s", "100 s"), settings=JoinSettings())
+    for second in range(20):
+        both.publish(documents("order", range(50 * second, 50 * second + 50), second))
+    assert both.cluster.counts["join_loaded_units"] == 0
+    for second in range(5):
+        assert both.advance(at(100 + second) + 1).total() == 50
+    assert both.cluster.counts["join_loaded_units"] == 5 * 50
+
+
+def test_the_state_stays_flat_with_ever_new_keys(tmp_path):
+    both, sizes = Both(tmp_path, UNSHIPPED, TWICE.replace("1 min", "10 s"), buckets=2), []
+    for second in range(0, 240, 4):
+        both.publish(documents("order", range(10 * second, 10 * second + 20), second))
+        sizes.append(both.cluster.counts["join_state_bytes"])
+    assert max(sizes[30:]) <= 1.2 * max(sizes[:30])
+
+
+RESTATED = [
+    CHANGED,
+    "S/order[id->a] NOT FOLLOWED BY{a = b, 2 s} S/order[id->b]",
+    "S/order[id->a][n->p] NOT FOLLOWED BY{a = b WHERE q > p, 5 s} S/order[id->b][n->q]",
+    "S/order[id->k][n->v] GROUP{k, 4 s} HAVING sum(v) > 12",
+    "S/order[id->a][n->p] NEXT{a = b AND p = q, INF} S/order[id->b][n->q]",
+    "S/order[id->a][n->p] NEXT{a = b AND p = q, INF} S/order[id->b][n->q] FOLLOWED BY{b = c, 2 s} S/ship[id->c]",
+    "S/ship[id->a] FOLLOWED BY{a = b, 1 s} S/order[id->b][n->p] "
+    "NOT FOLLOWED BY{b = c AND p = q, 3 s} S/order[id->c][n->q]",
+]
+PUBLISHER = "SELECT <ship>{$x/id}</ship> FROM T/draft->x[id->a] NOT FOLLOWED BY{a = b, 1 s} T/draft[id->b] PUBLISH S"
+
+
+@rounds(2, 150)
+def test_random_streams_that_restate_few_keys(tmp_path, count):
+    """With floors, chains whose key is a part of an operator's, conflicts, and joins that move to the serial bucket."""
+    for seed in range(SEED, SEED + count):
+        random, earlier = Random(seed), []
+        both = Both(tmp_path / str(seed), *random.sample(RESTATED, 4), buckets=1 + seed % 3)
+        for second in range(0, 36, 3):
+            if random.random() < 0.25 or second == 24:
+                toggled = Subscription(query := PUBLISHER if second == 24 else random.choice(RESTATED), query, "xscl")
+                known = both.oracle.subscriptions
+                both.change([one for one in known if one != toggled] + [toggled] * (toggled not in known))
+            batch = []
+            for number in range(16):
+                name, stream = random.choice([("order", "S")] * 6 + [("ship", "S"), ("draft", "T")])
+                content = "".join(f"<id>{key}</id>" for key in random.sample(range(3), random.choice((1, 1, 2))))
+                time = START + timedelta(seconds=second + random.randint(-4, 12) / 4)
+                xml = f"<{name}>{content}<n>{random.randint(1, 3)}</n></{name}>"
+                batch.append(Document(f"{second}-{number}", xml, stream, time))
+            conflict = [replace(random.choice(earlier), payload=batch[0].payload)] if earlier else []
+            both.publish(batch + conflict[: random.random() < 0.3])
+            if random.random() < 0.2:
+                both.advance(at(second + random.randint(0, 6)))
+            earlier = batch
+        both.advance(at(100))
+
+
+def test_the_settled_history_of_a_key_is_not_loaded(tmp_path):
+    both, loaded = Both(tmp_path, CHANGED.replace("1 min", "1 d"), settings=JoinSettings(), buckets=1), [0]
+    for first in range(0, 100, 10):
+        states = [documents("order", [0], second, f"<n>{second // 2}</n>")[0] for second in range(first, first + 10)]
+        assert both.publish(states).total() == 5 - (first == 0)
+        loaded.append(both.cluster.counts["join_loaded_units"])
+    assert loaded[-1] - loaded[-2] <= 2
+
+
+def test_a_unit_with_too_many_keys_is_decided_in_every_bucket(tmp_path):
+    both = Both(tmp_path, "S/order[id->a][n->p] NOT FOLLOWED BY{a = b AND p = q, 10 s} S/ship[id->b][n->q]", buckets=3)
+    both.publish(documents("order", [0], 0, "".join(f"<id>{n}</id><n>{n}</n>" for n in range(1, 90))))
+    both.publish(documents("ship", [0], 1, "".join(f"<id>{n}</id><n>{n}</n>" for n in range(1, 89))))
+    both.publish(documents("ship", range(80), 2, "<n>89</n>"))
+    assert both.publish(documents("other", [0], 30)).total() == 10 + 88
+
+
+def test_deadlines_survive_a_smaller_lateness(tmp_path):
+    cluster = Cluster(tmp_path, JoinSettings(lateness=timedelta(seconds=60)), 3)
+    cluster.change([Subscription(query, query, "xscl") for query in (UNSHIPPED, TWICE)])
+    batch = documents("order", range(9), 0) + documents("ship", range(5), 1) + documents("order", [0], 1)
+    assert not cluster.publish(batch + documents("other", [0], 50))
+    cluster.settings["lateness_us"] = 0
+    assert Counter(row[1] for row in cluster.publish(documents("other", [0], 51))) == {UNSHIPPED: 5, TWICE: 1}

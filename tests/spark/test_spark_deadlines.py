@@ -1,0 +1,186 @@
+"""Deadlines on Spark: in tables, and in streams that get no documents, with the ids of a `Broker`."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections import Counter
+from datetime import timedelta
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+
+pytest.importorskip("pyspark")
+from pyspark.sql import functions as sf
+from spark_support import configured, drop, wait_until
+from tests.support.drivers.join_buckets import Oracle, counted, table_of
+from tests.support.generators.mixed_joins import START
+
+from sardonyx import Document, JoinSettings, Subscription
+from sardonyx.cli.run import described
+from sardonyx.generations import publish_generation
+from sardonyx.model import to_microseconds
+from sardonyx.spark import PipelineSettings, join, match_each_batch, read_results, run_pipeline
+from sardonyx.spark.joins.buckets.stream import STATE_STORE
+from sardonyx.spark.portability import SPARK
+
+QUERIES = {
+    "unshipped": "/order[id->a] NOT FOLLOWED BY{a = b, 1 s} /ship[id->b]",
+    "within a day": "/order[id->a] NOT FOLLOWED BY{a = b, 1 d} /ship[id->b]",
+    "too few": "/order[id->a][n->p] FOLLOWED BY{a = b WHERE q < p, 1 d} /ship[id->b][n->q]",
+    "changed": "/*[id->a][n->p] NEXT{a = b WHERE p != q, 1 d} /*[id->b][n->q]",
+    "sum": "/*[id->k][n->v] GROUP{k, 1 h} HAVING sum(v) > 5",
+}
+SUBSCRIPTIONS = [Subscription(name, query, "xscl") for name, query in QUERIES.items()]
+SETTINGS = JoinSettings(grace=timedelta(0))
+SCHEMA = "payload string, document_id string, stream string, timestamp long"
+COLUMNS = {name: name for name in ("payload", "document_id", "stream")}
+AN_HOUR_LATER_US = to_microseconds(START + timedelta(hours=1))
+EXECUTORS = pytest.param("executors", marks=pytest.mark.skipif(SPARK < (4, 0), reason="needs Spark 4.0"))
+
+
+def documents(name, ids, milliseconds):
+    time = START + timedelta(milliseconds=milliseconds)
+    return [
+        Document(f"{name}{n}", f"<{name}><id>{n}</id><n>{4 if name == 'order' else n}</n></{name}>", None, time)
+        for n in ids
+    ]
+
+
+ORDERS, SHIPS = documents("order", range(8), 0), documents("ship", range(5), 500)
+
+
+def add_files(folder, *batches):
+    """Files that a stream takes in this order."""
+    folder.mkdir(exist_ok=True)
+    for batch in batches:
+        number = len(list(folder.iterdir()))
+        pq.write_table(table_of(batch), file := folder / ".new")
+        os.utime(file, (1_700_000_000 + number,) * 2)
+        file.rename(folder / f"{number}.parquet")
+
+
+def collected(joined):
+    return counted(row.asDict(recursive=True) for row in joined.collect())
+
+
+@pytest.mark.parametrize("joins_on", ["executors", "driver"])
+def test_a_table_fires_what_is_due_by_until(spark, tmp_path, caplog, joins_on):
+    add_files(tmp_path / "in", ORDERS + SHIPS)
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
+    until = START + timedelta(seconds=1)
+    wanted = oracle.publish(ORDERS + SHIPS) + oracle.advance(to_microseconds(until) + 1)
+    given = {**COLUMNS, "timestamp": sf.timestamp_micros("timestamp"), "joins_on": joins_on}
+    joined = join(spark.read.schema(SCHEMA).parquet(str(tmp_path / "in")), SUBSCRIPTIONS, **given, until=until)
+    assert collected(joined) == wanted
+    assert Counter(row[1] for row in wanted) == {"unshipped": 3, "too few": 4, "changed": 4, "sum": 3}
+    assert joined.schema["due"].metadata == {"open_deadlines": 3}
+    assert "deadlines that are still open" in caplog.text
+
+
+@pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])
+def test_a_stream_fires_deadlines_without_documents_but_not_during_a_backlog(spark, tmp_path, joins_on):
+    add_files(tmp_path / "in", ORDERS, SHIPS)
+    (oracle := Oracle(SETTINGS)).change(SUBSCRIPTIONS)
+    publish_generation(oracle.broker, tmp_path / "g")
+    wanted = oracle.publish(ORDERS) + oracle.publish(SHIPS) + oracle.advance(AN_HOUR_LATER_US)
+    found = {}
+
+    def write_joined(joined, batch_id):
+        found[batch_id] = collected(joined)
+        if batch_id == 0:  # the first deadline is due while the shipments wait
+            wait_until(lambda: any(tmp_path.glob("state/ticks/*.txt")), 120, "a tick")
+
+    each = match_each_batch(
+        tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS, timestamp=sf.timestamp_micros("timestamp"),
+        write_joined=write_joined, joins=SETTINGS, joins_on=joins_on,
+    )  # fmt: skip
+    source = spark.readStream.schema(SCHEMA).options(maxFilesPerTrigger=1, maxFileAge="36500d")
+    with configured(spark, STATE_STORE | {"spark.sql.shuffle.partitions": "2"}):
+        query = each.attach(source.parquet(str(tmp_path / "in"))).start()
+    try:
+        wait_until(lambda: sum(map(len, [*found.values()])) >= len(wanted) or not query.isActive, 240, "the absences")
+        assert query.exception() is None
+    finally:
+        query.stop()
+    assert sum(found.values(), Counter()) == wanted
+    assert all(rows for number, rows in found.items() if number > 1), (
+        "a batch without documents and rows is not written"
+    )
+    assert [progress["numInputRows"] > 0 for progress in query.recentProgress[:2]] == [True, True]
+
+
+def test_a_stream_that_cannot_run_without_documents_says_so_when_it_gets_a_deadline(spark, tmp_path, caplog):
+    oracle, columns = Oracle(SETTINGS), []
+    for subscriptions, batch in [(SUBSCRIPTIONS[2:3], ORDERS), (SUBSCRIPTIONS, SHIPS)]:
+        assert "deadlines" not in caplog.text
+        oracle.change(subscriptions)
+        publish_generation(oracle.broker, tmp_path / "g")
+        add_files(tmp_path / "in", batch)
+        each = match_each_batch(
+            tmp_path / "g", tmp_path / "state", lambda *_: None, **COLUMNS,
+            write_joined=lambda joined, _: columns.append(joined.columns),
+        )  # fmt: skip
+        source = spark.readStream.schema(SCHEMA).parquet(str(tmp_path / "in"))
+        writer = each.attach(source) if columns else source.writeStream.foreachBatch(each)
+        writer.trigger(availableNow=True).start(checkpointLocation=f"file:{tmp_path}/state").awaitTermination()
+    assert "cannot run a batch without documents" in caplog.text
+    assert "with_kind=True" in caplog.text
+    assert columns[0] == columns[1]
+
+
+@pytest.mark.parametrize("sink", [{"format": "json"}, {"by_outcome": True}])
+def test_the_results_of_a_pipeline_say_what_happened_from_the_first_deadline_on(spark, tmp_path, sink):
+    source = {"path": str(tmp_path / "in"), "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}
+    given = {"source": source, "subscriptions": str(tmp_path / "s.json"), "sink": {"path": f"{tmp_path}/out", **sink}}
+    rows = [{"id": "ships", "query": "/ship"}]
+    later = [*documents("ship", [9], 5000), Document("bad", "<", None, START)]
+    for batch in [SHIPS[:1], [*documents("order", [7], 600), *later]]:
+        drop(tmp_path, "s.json", json.dumps(rows))
+        add_files(tmp_path / "in", batch)
+        run_pipeline(PipelineSettings(**given, checkpoint=str(tmp_path / "state")), spark=spark)
+        rows.append({"id": "unshipped", "query": QUERIES["unshipped"], "language": "xscl"})
+    found = read_results(spark, tmp_path / "out").selectExpr("document_id", "kind", "unix_micros(due)", "error.kind")
+    assert sorted(map(tuple, found.collect())) == [
+        ("bad", None, None, "not_well_formed"),
+        ("order7", "absence", to_microseconds(START) + 1_600_000, None),
+        ("ship0", "match", None, None),
+        ("ship9", "match", None, None),
+    ]
+
+
+def test_a_single_run_reports_its_open_deadlines(spark, tmp_path):
+    add_files(tmp_path / "in", ORDERS + SHIPS)
+    drop(tmp_path, "s.json", json.dumps([{"id": n, "query": q, "language": "xscl"} for n, q in QUERIES.items()]))
+    source, reports = {"path": f"{tmp_path}/in", "format": "parquet", "timestamp": "timestamp_micros(timestamp)"}, []
+    settings = PipelineSettings(source=source, subscriptions=f"{tmp_path}/s.json", sink=f"{tmp_path}/out")
+    run_pipeline(settings, reports.append, spark)
+    assert "3 deadlines still open" in described(reports[0])
+    kinds = Counter(row.kind for row in read_results(spark, tmp_path / "out").collect())
+    assert kinds == {"match": 8, "total": 3}
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("joins_on", [EXECUTORS, "driver"])
+def test_a_killed_driver_reports_each_absence_under_one_id_and_none_falsely(tmp_path, joins_on):
+    """It dies with open deadlines, is down for longer than the window, and dies again while it writes the absences."""
+    subscriptions = [Subscription("unshipped", QUERIES["unshipped"].replace("1 s", "5 s"), "xscl")]
+    (oracle := Oracle(SETTINGS)).change(subscriptions)
+    publish_generation(oracle.broker, tmp_path / "g")
+    batches = [ORDERS, documents("ship", [0], 100), documents("ship", range(1, 5), 4000)]
+    wanted = sum(map(oracle.publish, batches), Counter()) + oracle.advance(AN_HOUR_LATER_US)
+    path = os.pathsep.join(filter(None, [str(Path(__file__).parents[2]), os.environ.get("PYTHONPATH")]))
+    for new, ends in [(batches[:1], "dies when idle"), (batches[1:], "dies in an absence"), ([], "stops")]:
+        add_files(tmp_path / "in", *new)
+        command = [sys.executable, Path(__file__).with_name("deadlines_job.py"), tmp_path, joins_on, ends]
+        environment = os.environ | {"PYTHONPATH": path}
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, start_new_session=True)
+        assert done.returncode == (0 if ends == "stops" else -signal.SIGKILL), done.stderr
+    written = [json.loads(line) for line in (tmp_path / "results.jsonl").read_text().splitlines()]
+    (first, rows), (second, replayed) = ((number, rows) for number, rows in written if rows)
+    assert first == second
+    assert Counter(map(tuple, rows)) == Counter(map(tuple, replayed)) == wanted
+    assert len(wanted) == 3
