@@ -24,6 +24,7 @@ ELSEWHERE = {
     "service-webhooks.md": "tests/service/test_page.py",
     "spark-exactly-once.md": "tests/routing/test_spark_pages_on_kafka.py",
     "connectors.md": "tests/service/test_connector_example.py",
+    "over-time.md": "tests/docs/test_time_pages.py",
     "public-alerts.md": "tests/docs/test_service_pages.py",
 }
 
