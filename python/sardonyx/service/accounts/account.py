@@ -365,7 +365,7 @@ class Account(Queries):
         `Broker.explain`. Raises `SubscriptionError`, `DocumentError`, `InvalidFieldError` and `QuotaError`.
         """
         number, by_log = document if isinstance(document, int) else UNSTORED, False
-        limit = self.broker_settings.limits.document_bytes
+        limit = self.owner.budget().limits.document_bytes
         if others and (size := self.stored_bytes([document, *others])) > limit:
             raise InvalidFieldError(
                 f"the documents have {size:,} bytes, more than document_bytes = {limit:,}: give fewer"
