@@ -58,6 +58,19 @@ def test_deadlines_wait_for_a_failing_source_of_their_streams(rig, tenant):
     assert rig.account.deadlines().held == ()
 
 
+def test_a_notice_during_an_outage_fires_nothing_and_makes_nothing_late(rig):
+    poll = start_with(rig, depot := Depot())
+    rig.subscribe()
+    rig.publish(order(1))
+    depot.is_up, depot.waiting = False, [ship(1, 30)]
+    poll()
+    rig.run(rig.service.notices.about_endpoint("endpoint-failing", "hook", rig.clock.now(), "no answer"))
+    assert len(rig.service.documents(stream="notices")) == 1
+    depot.is_up = True
+    poll()
+    assert (rig.absent(), rig.service.dead_letters(), rig.service.deadlines().open) == ([], [], 0)
+
+
 def test_a_deadline_waits_for_the_next_poll(rig):
     poll = start_with(rig, depot := Depot(), interval=300)
     rig.subscribe()

@@ -121,7 +121,9 @@ class Describer:
         within = "" if window is None else f" within {_duration(window)}"
         if kind == "absence":
             left, right = map(_name, join.outline["blocks"][-2:])
-            summary = f"No {right} followed {left} {_cut(notification.document_id)}{within}"
+            name = _cut(notification.document_id)
+            name = name if name.lower().startswith(left.lower()) else f"{left} {name}"
+            summary = f"No {right} followed {name}{within}"
             return replace(details, summary=summary, outages=_during(join, due, window or 0))
         if kind == "total":
             key, total = _key_and_total(notification.result)

@@ -28,6 +28,7 @@ from sardonyx.store.maintenance.opening import start_id_rule
 from sardonyx.store.matching import Matches
 from sardonyx.store.operator_joins import OperatorJoins
 from sardonyx.store.records import Published
+from sardonyx.store.scope import NOTICES
 
 __all__ = ["Publishing"]
 
@@ -171,7 +172,10 @@ class Publishing:
             self._last_arrival = now - _TICK  # the clock was wrong, and has been set back
         dated = list(documents)
         for place, each in enumerate(dated):
-            if each.timestamp is None and each.stream not in said:
+            if each.stream == NOTICES and (held_at := self.timekeeper.held_at()) is not None:
+                # An outage causes notices, and these must not fire the deadlines that wait for its end.
+                dated[place] = replace(each, timestamp=held_at)
+            elif each.timestamp is None and each.stream not in said:
                 # FOLLOWED BY needs a strictly later time.
                 self._last_arrival = max(now, self._last_arrival + _TICK)
                 dated[place] = replace(each, timestamp=self._last_arrival)

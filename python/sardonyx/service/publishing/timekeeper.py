@@ -53,7 +53,7 @@ class OpenDeadlines:
 
 
 class Timekeeper:
-    """Applies the rule of `sardonyx.joins.idle` to each owner of joins. For the publishing thread, except `state_of`.
+    """Applies the rule of `sardonyx.joins.idle` to each owner of joins. For the publishing thread, unless stated.
 
     While deadlines are open, it saves the uptime in heartbeats, more often as the next deadline comes near.
     """
@@ -163,6 +163,13 @@ class Timekeeper:
     def _held(self, owner: str, streams: Collection[str] | None) -> tuple[Outage, ...]:
         outages = [each.outage for each in self.outages.progress() if each.outage is not None and _holds(each)]
         return tuple(seen_by(outages, streams, is_tenant=bool(owner)))
+
+    def held_at(self) -> datetime | None:
+        """The largest timestamp of the operator's joins, while deadlines are open and a source is out. Thread-safe."""
+        if (broker := self._deadlines.broker("")) is None or not self._held("", None):
+            return None
+        state = broker._session.state
+        return None if state.next_deadline_us is None or (clock_us := state.clock_us) is None else _moment(clock_us)
 
     def held_streams(self) -> dict[tuple[str, ...], bool]:
         """For each stream with a source and each cause, whether time is held; the empty one is all. Thread-safe."""
