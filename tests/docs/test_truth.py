@@ -92,7 +92,7 @@ def test_install_commands_name_a_path_and_extras_that_exist(repository: Path) ->
         assert not re.search(r"""pip\s+install\s+['"]?sardonyx(?!\S* @ )""", text), page
         for named in re.findall(r"pip install [^\n`]*?\[([a-z,-]+)\]", text):
             assert set(named.split(",")) <= extras, page
-    listed = re.findall(r"^\| `([a-z-]+)` \|", (repository / "docs" / "install.md").read_text(), re.MULTILINE)
+    listed = re.findall(r"^\| `([a-z0-9-]+)` \|", (repository / "docs" / "install.md").read_text(), re.MULTILINE)
     assert set(listed) == extras - {"bench", "dev", "docs"}
 
 

@@ -243,7 +243,7 @@ def test_the_service_decides_who_may_use_a_channel(tmp_path):
         ({"scripted": 1, "port": "s3cret"}, "channels.c: port: it must be a valid integer"),
         ({"scripted": 1, "url": "s3cret"}, "url is not among its settings"),
         ({"missing": "s3cret"}, "installed are .*scripted"),
-        ({"webhook": {}}, "installed are url, kafka, scripted"),
+        ({"webhook": {}}, "installed are url, kafka, .*, scripted"),
     ],
 )
 def test_wrong_settings_are_refused_without_their_values(channel, said):

@@ -20,8 +20,8 @@ import pytest
 DURATIONS = Path(__file__).parents[1] / "durations.json"
 """Seconds by test file. A file that is not listed counts as short."""
 
-_SHARED_FIXTURES = ("cluster", "browser")
-"""All files that use one of these run on one worker, so that Kafka or the browser starts once."""
+_SHARED_FIXTURES = ("cluster", "browser", "rabbitmq")
+"""All files that use one of these run on one worker, so that Kafka, RabbitMQ or the browser starts once."""
 _SHORT_SECONDS = 3
 _MEMORY = "/dev/shm"
 _ROOM_BYTES = 8 << 30

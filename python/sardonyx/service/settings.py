@@ -193,7 +193,7 @@ class ServiceSettings(Settings, frozen=True, serialize_by_alias=True, validate_b
     )
     webhooks: WebhookSettings = Field(default_factory=WebhookSettings, description="How webhooks are sent.")
     channels: Annotated[Mapping[str, _Channel], BeforeValidator(_check_channels)] = Field(
-        default_factory=dict, description="Mail, chat and push services, and Kafka topics, by name."
+        default_factory=dict, description="Mail, chat and push services, topics and queues, by name."
     )
     kafka: _Clusters = Field(
         default_factory=dict,

@@ -20,11 +20,19 @@ _SOURCES = {
     "folder": "sardonyx.service.connectors.folder:FolderSettings",
     "kafka": "sardonyx.service.connectors.kafka.settings:TopicSettings",
     "numbered": "sardonyx.service.connectors.feed.numbered:NumberedSettings",
+    "mqtt": "sardonyx.service.connectors.messaging.settings:MqttSourceSettings",
+    "amqp10": "sardonyx.service.connectors.messaging.settings:Amqp10SourceSettings",
+    "amqp091": "sardonyx.service.connectors.messaging.settings:Amqp091SourceSettings",
+    "stomp": "sardonyx.service.connectors.messaging.settings:StompSourceSettings",
 }
 
 _TRANSPORTS = {
     "url": "sardonyx.service.connectors.apprise.settings:AppriseSettings",
     "kafka": "sardonyx.service.connectors.kafka.transport:KafkaChannelSettings",
+    "mqtt": "sardonyx.service.connectors.messaging.settings:MqttChannelSettings",
+    "amqp10": "sardonyx.service.connectors.messaging.settings:Amqp10ChannelSettings",
+    "amqp091": "sardonyx.service.connectors.messaging.settings:Amqp091ChannelSettings",
+    "stomp": "sardonyx.service.connectors.messaging.settings:StompChannelSettings",
 }
 
 _BUILT_IN = {"sardonyx.sources": _SOURCES, "sardonyx.transports": _TRANSPORTS}

@@ -1,0 +1,94 @@
+"""`Inbox`: the messages that have arrived on a link, and whether more are waiting on the broker."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from contextlib import suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+from sardonyx.service.connectors.messaging.link import PREFETCH, Link, Reply
+from sardonyx.service.contracts.messages import Message
+
+__all__ = ["Inbox", "Received"]
+
+_BUFFER_BYTES = 8 * 2**20
+"""Reading pauses when so much is waiting. The batch that is being stored may be as large again."""
+_BATCH_MESSAGES = PREFETCH // 2
+_IDLE_SECONDS = 1.0
+_PROBE_SECONDS = 1.5
+_QUIET_PROBES = 2
+"""A single probe may overtake messages that the broker is just fetching."""
+
+
+class Received(NamedTuple):
+    """A message, with its `Delivery.tag`."""
+
+    message: Message
+    tag: Any
+
+
+class Inbox:
+    """A bounded buffer. For one event loop.
+
+    No protocol says how many messages are left, but a broker with a backlog fills its window of unacknowledged ones.
+    So the inbox probes with round trips: when the reply comes, all that the broker had sent is here and can be counted.
+    A dead connection gives no reply, and so never seems to have caught up.
+    """
+
+    def __init__(self, link: Link) -> None:
+        self.is_caught_up = False
+        """Whether the last `take` left nothing waiting, here or on the broker."""
+        self._link = link
+        self._waiting: deque[Received] = deque()
+        self._bytes = self._arrived = self._quiet_probes = 0
+        self._is_drained = False
+        self._probe_at = 0.0
+        self._changed = asyncio.Event()
+
+    def put(self, message: Message, tag: Any) -> None:
+        """Add a message, and pause the link if the inbox is full."""
+        self._waiting.append(Received(message, tag))
+        self._arrived += 1
+        self._resize(len(message.payload or b""))
+        self.wake()
+
+    def wake(self) -> None:
+        """Let `take` return, even without messages."""
+        self._changed.set()
+
+    async def take(self) -> list[Received]:
+        """The oldest messages, or none after a second. The earlier ones must be acknowledged. Raises `LinkError`."""
+        link = self._link
+        if not self._waiting and link.error is None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_IDLE_SECONDS):
+                    await self._changed.wait()
+        self._changed.clear()
+        if link.error is not None:
+            raise link.error
+        if time.monotonic() >= self._probe_at:
+            self._probe_at = float("inf")
+            link.round_trip().add_done_callback(partial(self._on_probe, self._arrived - len(self._waiting)))
+        taken = [self._waiting.popleft() for _ in range(min(len(self._waiting), _BATCH_MESSAGES))]
+        self.is_caught_up = self._is_drained and not self._waiting and self._bytes < _BUFFER_BYTES
+        self._is_drained = False
+        self._resize(-sum(len(each.message.payload or b"") for each in taken))
+        return taken
+
+    def irreplaceable(self) -> list[Message]:
+        """The waiting messages that the broker will not deliver again."""
+        return [each.message for each in self._waiting if each.tag is None]
+
+    def _on_probe(self, acknowledged: int, reply: Reply) -> None:
+        is_quiet = reply.result() is None and self._arrived - acknowledged < self._link.backlog_messages
+        self._quiet_probes = self._quiet_probes + 1 if is_quiet else 0
+        self._is_drained = self._quiet_probes >= _QUIET_PROBES
+        self._probe_at = time.monotonic() + _PROBE_SECONDS
+        self.wake()
+
+    def _resize(self, change: int) -> None:
+        self._bytes += change
+        self._link.pause(self._bytes >= _BUFFER_BYTES or len(self._waiting) > 2 * PREFETCH)

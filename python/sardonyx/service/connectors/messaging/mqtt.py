@@ -1,0 +1,205 @@
+"""`MqttLink`: MQTT 5 and 3.1.1, with Eclipse Paho. It needs the extra `mqtt`."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from paho.mqtt.client import Client, ConnectFlags, DisconnectFlags, MQTTMessage
+from paho.mqtt.enums import CallbackAPIVersion, MQTTErrorCode, MQTTProtocolVersion
+from paho.mqtt.packettypes import PacketTypes
+from paho.mqtt.properties import Properties
+from paho.mqtt.reasoncodes import ReasonCode
+from paho.mqtt.subscribeoptions import SubscribeOptions
+
+from sardonyx.service.connectors.messaging.address import Address
+from sardonyx.service.connectors.messaging.link import (
+    HEARTBEAT_SECONDS,
+    PREFETCH,
+    Delivery,
+    Link,
+    LinkError,
+    Record,
+    Reply,
+    TooLargeError,
+)
+from sardonyx.service.publishing.identity import content_id
+
+__all__ = ["MqttLink"]
+
+_SESSION_SECONDS = 7 * 24 * 3600
+"""So long the broker is asked to keep a source's messages while the service is away."""
+_NO_SUBSCRIBERS, _PACKET_TOO_LARGE = 0x10, 0x95
+_HEADER_BYTES = 10
+"""The most that a packet adds to its topic, properties and payload."""
+
+
+class _Socket:
+    """What Paho takes for a non-blocking socket."""
+
+    def __init__(self, write: Callable[[bytes], None]) -> None:
+        self.unread = bytearray()
+        self._write = write
+
+    def recv(self, buffer_size: int) -> bytes:
+        if not self.unread:
+            raise BlockingIOError
+        data = bytes(self.unread[:buffer_size])
+        del self.unread[:buffer_size]
+        return data
+
+    def send(self, buffer: bytes | bytearray) -> int:
+        self._write(bytes(buffer))
+        return len(buffer)
+
+    def close(self) -> None:
+        self.unread.clear()
+
+    def fileno(self) -> int:
+        return -1
+
+    def setblocking(self, flag: bool) -> None:
+        pass
+
+
+class _Client(Client):
+    """Paho's client on a given socket, with pings whose answers can be awaited."""
+
+    stream: _Socket
+    pings: deque[Callable[[], None] | None]
+    """What to call for each unanswered ping."""
+
+    def ping(self, on_answer: Callable[[], None] | None) -> MQTTErrorCode:
+        self.pings.append(on_answer)
+        return super()._send_pingreq()
+
+    def _create_socket(self) -> _Socket:
+        self.pings = deque()
+        return self.stream
+
+    def _send_pingreq(self) -> MQTTErrorCode:
+        return self.ping(None)
+
+    def _handle_pingresp(self) -> MQTTErrorCode:
+        if self.pings and (on_answer := self.pings.popleft()):
+            on_answer()
+        return super()._handle_pingresp()
+
+
+class MqttLink(Link):
+    """Receives in a persistent session, and sends. Both use QoS 1: Paho would acknowledge QoS 2 before the commit."""
+
+    backlog_messages = 10  # brokers have windows of their own, such as 10 or 20
+
+    def __init__(self, address: Address, client_id: str, settings: Any) -> None:
+        super().__init__(address, client_id, settings)
+        self._is_version_5 = settings.version != "3.1.1"
+        self._packet_bytes = 2**28
+        self._client = client = _Client(
+            CallbackAPIVersion.VERSION2,
+            client_id,
+            clean_session=None if self._is_version_5 else False,
+            protocol=MQTTProtocolVersion.MQTTv5 if self._is_version_5 else MQTTProtocolVersion.MQTTv311,
+            reconnect_on_failure=False,
+            manual_ack=True,
+        )
+        client.stream = _Socket(self._write)
+        client.max_inflight_messages = 0  # `send_window` limits them
+        client.username_pw_set(address.username, address.password)
+        client.on_connect, client.on_disconnect = self._on_connect, self._on_disconnect
+        client.on_subscribe, client.on_message = self._on_subscribe, self._on_message
+        client.on_publish = self._on_publish
+
+    async def _log_in(self) -> None:
+        options: dict[str, Any] = {}
+        if self._is_version_5:
+            asked = {"SessionExpiryInterval": _SESSION_SECONDS, "ReceiveMaximum": PREFETCH} if self._is_source else {}
+            options = {"clean_start": not self._is_source, "properties": _properties(PacketTypes.CONNECT, **asked)}
+        self._client.connect(self.address.host, self.address.port, HEARTBEAT_SECONDS, **options)
+        await self._wait_for("login")
+
+    async def _subscribe(self) -> None:
+        if self._is_version_5:
+            options = SubscribeOptions(qos=1, retainHandling=SubscribeOptions.RETAIN_SEND_IF_NEW_SUB)
+            self._client.subscribe(self._settings.topic, options=options)
+        else:
+            self._client.subscribe(self._settings.topic, qos=1)
+        await self._wait_for_subscription()
+
+    def _feed(self, data: bytes) -> None:
+        unread = self._client.stream.unread
+        unread += data
+        while unread and self.error is None:
+            self._client.loop_read()
+
+    def _tick(self) -> None:
+        self._client.loop_misc()
+
+    def _log_out(self) -> None:
+        self._client.on_disconnect = None
+        self._client.disconnect()
+
+    def acknowledge(self, tags: Sequence[Any]) -> None:
+        """Send a `PUBACK` for each message."""
+        for packet_id in tags:
+            self._client.ack(packet_id, 1)
+
+    def round_trip(self) -> Reply:
+        """A ping."""
+        key = object()
+        self._client.ping(lambda: self._answer(key))
+        return self._expect(key)
+
+    def send(self, record: Record) -> Reply:
+        """Publish to the channel's topic."""
+        headers = [("type", record.kind), ("message-id", record.message_id)]
+        properties = _properties(PacketTypes.PUBLISH, ContentType="application/json", UserProperty=headers)
+        topic = self._settings.topic
+        if len(record.json) + len(topic.encode()) + len(properties.pack()) + _HEADER_BYTES > self._packet_bytes:
+            return self._refuse(TooLargeError(f"the broker takes packets of at most {self._packet_bytes} bytes"))
+        return self._expect(self._client.publish(topic, record.json, qos=1, properties=properties).mid)
+
+    def _on_connect(self, _client: Client, _data: Any, flags: ConnectFlags, reason: ReasonCode, told: Any) -> None:
+        if reason.is_failure:
+            self.fail(f"the broker refuses the login: {reason}")
+            return
+        self.is_new_session = not flags.session_present
+        self.send_window = min(self.send_window, getattr(told, "ReceiveMaximum", self.send_window))
+        self._packet_bytes = getattr(told, "MaximumPacketSize", self._packet_bytes)
+        self._answer("login")
+
+    def _on_disconnect(self, _client: Client, _data: Any, flags: DisconnectFlags, reason: ReasonCode, _: Any) -> None:
+        what = "the broker closed the connection" if flags.is_disconnect_packet_from_server else "MQTT failed"
+        self.fail(f"{what}: {reason}", TooLargeError if reason.value == _PACKET_TOO_LARGE else LinkError)
+
+    def _on_subscribe(self, _client: Client, _data: Any, _packet_id: int, reasons: list[ReasonCode], _: Any) -> None:
+        if reasons[0].is_failure:
+            self.fail(f"the broker refuses the subscription: {reasons[0]}")
+        elif reasons[0].value == 0:
+            self.warning = "the broker grants only QoS 0, so messages are lost while the service is away or crashes"
+        self._answer("subscription")
+
+    def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
+        headers = dict(getattr(message.properties, "UserProperty", ()))
+        message_id = headers.get("message-id")
+        if message.retain and not message_id:
+            # A retained message is a copy, which version 3.1.1 sends at every connection.
+            message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
+        tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
+        self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers.get("document-id")))
+
+    def _on_publish(self, _client: Client, _data: Any, packet_id: int, reason: ReasonCode, _: Any) -> None:
+        error = None
+        if reason.value == _NO_SUBSCRIBERS:
+            error = LinkError(f"nobody subscribes to the topic {self._settings.topic}")
+        elif reason.is_failure:
+            error = LinkError(f"the broker refuses the message: {reason}")
+        self._answer(packet_id, error)
+
+
+def _properties(packet_type: int, **values: Any) -> Any:
+    properties = Properties(packet_type)  # type: ignore[no-untyped-call]
+    for name, value in values.items():
+        setattr(properties, name, value)
+    return properties

@@ -1,0 +1,1 @@
+"""Sources and channels on message brokers."""

@@ -1,0 +1,242 @@
+"""Real message brokers for tests: RabbitMQ from conda-forge, and ActiveMQ Artemis from Maven Central.
+
+Both listen only on loopback, keep their data in a given folder, and can be killed and started again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Self
+from xml.sax.saxutils import quoteattr
+
+from filelock import FileLock
+
+from tests.support import loopback
+from tests.support.maven import CACHE, jars
+from tests.support.servers.certificates import CLIENT, KEY_PASSWORD, make_certificates
+from tests.support.servers.kafka import free_port
+from tests.support.shared_data import unavailable
+
+RABBITMQ_VERSION, ARTEMIS_VERSION = "4.2.5", "2.55.0"
+USER, PASSWORD = "tester", "p@ss/s3cret"
+MESSAGE_BYTES = 4 * 2**20
+"""The largest message that RabbitMQ takes."""
+_STARTED = "Server startup complete"
+
+
+class MessageBroker:
+    """A broker process. `with` starts it, and kills it at the end."""
+
+    name: str
+    ports: dict[str, int]
+    """By connector."""
+    tls_ports: dict[str, int]
+    """These demand a client certificate."""
+    _command: list[str]
+    _environment: dict[str, str] | None = None
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(exist_ok=True)
+        self.folder, self.log = folder, folder / "broker.log"
+        self.process: subprocess.Popen[bytes] | None = None
+        make_certificates(folder)
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    @property
+    def client_certificate(self) -> dict[str, str]:
+        """The settings of a connector for the TLS ports."""
+        files = {"ca_file": "ca.pem", "certificate_file": f"{CLIENT}.pem", "key_file": f"{CLIENT}.key"}
+        return {key: str(self.folder / name) for key, name in files.items()} | {"key_password": KEY_PASSWORD}
+
+    def start(self, patience_s: float = 240) -> None:
+        """Start it, and wait until it takes connections."""
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(
+                self._command,
+                cwd=self.folder,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        deadline = time.monotonic() + patience_s
+        try:
+            while _STARTED not in (said := self.log.read_text(errors="replace")):
+                assert self.process.poll() is None, said[-5000:]
+                assert time.monotonic() < deadline, f"{self.name} did not start in {patience_s} s: {said[-5000:]}"
+                time.sleep(0.1)
+        except BaseException:
+            self.kill()
+            raise
+
+    def kill(self) -> None:
+        """SIGKILL."""
+        process, self.process = self.process, None
+        if process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait(30)
+
+
+_RABBITMQ_SETTINGS = """
+listeners.tcp.1 = 127.0.0.1:{ports[amqp091]}
+listeners.ssl.1 = 127.0.0.1:{tls_ports[amqp091]}
+mqtt.listeners.tcp.1 = 127.0.0.1:{ports[mqtt]}
+mqtt.listeners.ssl.1 = 127.0.0.1:{tls_ports[mqtt]}
+stomp.listeners.tcp.1 = 127.0.0.1:{ports[stomp]}
+stomp.listeners.ssl.1 = 127.0.0.1:{tls_ports[stomp]}
+ssl_options.cacertfile = {folder}/ca.pem
+ssl_options.certfile = {folder}/server.pem
+ssl_options.keyfile = {folder}/server.key
+ssl_options.verify = verify_peer
+ssl_options.fail_if_no_peer_cert = true
+ssl_cert_login_from = common_name
+mqtt.ssl_cert_login = true
+stomp.ssl_cert_login = true
+auth_mechanisms.1 = PLAIN
+auth_mechanisms.2 = EXTERNAL
+definitions.import_backend = local_filesystem
+definitions.local.path = {folder}/definitions.json
+cluster_name = tests
+max_message_size = {message_bytes}
+mqtt.max_packet_size_authenticated = {message_bytes}
+log.console = true
+log.console.use_colors = off
+log.file = false
+"""
+
+
+class RabbitMQ(MessageBroker):
+    """It speaks all four protocols, and accepts the client's certificate instead of a password."""
+
+    name = "RabbitMQ"
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        self.ports, self.tls_ports = ({name: free_port() for name in ("amqp091", "mqtt", "stomp")} for _ in range(2))
+        for ports in (self.ports, self.tls_ports):
+            ports["amqp10"] = ports["amqp091"]
+        rights = {"vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
+        definitions = {
+            "vhosts": [{"name": "/"}],
+            "users": [{"name": name, "password": PASSWORD, "tags": []} for name in (USER, CLIENT)],
+            "permissions": [{"user": name, **rights} for name in (USER, CLIENT)],
+        }
+        (folder / "definitions.json").write_text(json.dumps(definitions))
+        (folder / "rabbitmq.conf").write_text(_RABBITMQ_SETTINGS.format(message_bytes=MESSAGE_BYTES, **vars(self)))
+        (folder / "enabled_plugins").write_text("[rabbitmq_mqtt, rabbitmq_stomp, rabbitmq_auth_mechanism_ssl].")
+        (folder / "inetrc").write_text('{lookup, [file]}.\n{host, {127,0,0,1}, ["localhost"]}.\n')
+        prefix = _installed_rabbitmq()
+        self._command = [str(prefix / "lib/rabbitmq/sbin/rabbitmq-server")]
+        self._environment = {
+            "PATH": f"{prefix / 'bin'}{os.pathsep}{os.defpath}",
+            "HOME": str(folder),
+            "LANG": "C.UTF-8",
+            "RABBITMQ_NODENAME": "rabbit@localhost",
+            "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+            "RABBITMQ_CONF_ENV_FILE": str(folder / "absent"),
+            "RABBITMQ_ADVANCED_CONFIG_FILE": str(folder / "absent.config"),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
+            "RABBITMQ_MNESIA_BASE": str(folder / "data"),
+            "RABBITMQ_LOG_BASE": str(folder),
+            "RABBITMQ_ALLOW_INPUT": "true",  # the script then becomes the Erlang VM, instead of its parent
+            # With a name from the start, RabbitMQ does not set up distribution, which would bind all interfaces.
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-noinput -sname rabbit@localhost +S 1:1 +SDcpu 1:1 +SDio 2",
+            # These also reach the VM that RabbitMQ runs every minute in order to start epmd.
+            "ERL_FLAGS": f"-start_epmd false -dist_listen false -erl_epmd_port {free_port()}",
+            "ERL_EPMD_ADDRESS": "127.0.0.1",
+            "ERL_EPMD_PORT": str(free_port()),
+            "ERL_INETRC": str(folder / "inetrc"),
+        }
+
+
+def _installed_rabbitmq() -> Path:
+    """The conda environment with RabbitMQ, which is created when it is first asked for."""
+    prefix = CACHE / f"rabbitmq-{RABBITMQ_VERSION}"
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with FileLock(f"{prefix}.lock"):
+        if not (prefix / "installed").exists():
+            if (installer := shutil.which("micromamba") or shutil.which("conda")) is None:
+                unavailable("RabbitMQ is installed with micromamba or conda, and there is neither")
+            shutil.rmtree(prefix, ignore_errors=True)
+            package = ["--override-channels", "--channel", "conda-forge", f"rabbitmq-server={RABBITMQ_VERSION}"]
+            # The installer is not a test, and needs the network.
+            environment = {name: value for name, value in os.environ.items() if name != loopback.LOG_VARIABLE}
+            subprocess.run([installer, "create", "-qy", "--prefix", prefix, *package], check=True, env=environment)
+            (prefix / "installed").touch()
+    return prefix
+
+
+_ARTEMIS_SETTINGS = """<configuration xmlns="urn:activemq"><core xmlns="urn:activemq:core">
+  <name>tests</name>
+  <journal-type>NIO</journal-type>
+  <jmx-management-enabled>false</jmx-management-enabled>
+  <max-disk-usage>-1</max-disk-usage>
+  <acceptors>
+    <acceptor name="plain">tcp://127.0.0.1:{port}?{options}</acceptor>
+    <acceptor name="tls">tcp://127.0.0.1:{tls_port}?{options};{tls}</acceptor>
+  </acceptors>
+  <address-settings>
+    <address-setting match="#"><auto-delete-queues>false</auto-delete-queues></address-setting>
+  </address-settings>
+  <addresses>{addresses}</addresses>
+</core></configuration>
+"""
+
+
+class Artemis(MessageBroker):
+    """It speaks MQTT, AMQP 1.0 and STOMP on one port, and creates the queues that clients name."""
+
+    name = "Artemis"
+
+    def __init__(
+        self, folder: Path, filters: Mapping[str, Mapping[str, str]] | None = None, java_options: Sequence[str] = ()
+    ) -> None:
+        """`filters` has, by address and queue, the filter of each queue that gets copies of the address's messages."""
+        super().__init__(folder)
+        port, tls_port = free_port(), free_port()
+        self.ports, self.tls_ports = (dict.fromkeys(("mqtt", "amqp10", "stomp"), each) for each in (port, tls_port))
+        export = "openssl pkcs12 -export -in server.pem -inkey server.key -out server.p12 -passout pass:unused"
+        subprocess.run(export.split(), cwd=folder, check=True)
+        tls = "sslEnabled=true;needClientAuth=true;keyStorePath=server.p12;keyStorePassword=unused"
+        addresses = [
+            f"<address name='{address}'><multicast>"
+            + "".join(
+                f"<queue name='{name}'><filter string={quoteattr(text)}/></queue>" for name, text in queues.items()
+            )
+            + "</multicast></address>"
+            for address, queues in (filters or {}).items()
+        ]
+        settings = folder / "broker.xml"
+        settings.write_text(
+            _ARTEMIS_SETTINGS.format(
+                port=port,
+                tls_port=tls_port,
+                options="protocols=AMQP,MQTT,STOMP;useEpoll=false",
+                tls=f"{tls};trustStorePath=ca.pem;trustStoreType=PEMCA",
+                addresses="".join(addresses),
+            )
+        )
+        parts = ("server", "amqp-protocol", "mqtt-protocol", "stomp-protocol")
+        modules = [("org.apache.artemis", f"artemis-{part}", ARTEMIS_VERSION) for part in parts]
+        libraries = jars(f"artemis-{ARTEMIS_VERSION}", *modules, ("org.slf4j", "slf4j-simple", "2.0.17"))
+        (folder / "hosts").write_text(f"127.0.0.1 localhost {os.uname().nodename}\n")  # instead of DNS
+        options = ["-Xmx1g", "-XX:+UseSerialGC", "-Djdk.net.hosts.file=hosts", "-Djava.net.preferIPv4Stack=true"]
+        options += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", *java_options, "-cp", f"{libraries}/*"]
+        main = Path(__file__).with_name("ArtemisServer.java")
+        self._command = ["java", *options, str(main), settings.as_uri(), USER, PASSWORD]
