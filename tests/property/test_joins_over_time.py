@@ -3,11 +3,13 @@
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import timedelta
 from functools import cache, partial
 from pathlib import Path
 
 import pytest
 
+from sardonyx import Broker, BrokerSettings, JoinSettings, Limits
 from tests.property.profiles import SEED, rounds
 from tests.support.drivers import join_runs
 from tests.support.generators.join_text import to_text
@@ -137,21 +139,24 @@ def test_ids_survive_restarts_and_disorder(tmp_path: Path, count: int) -> None:
         assert sorted(again.ids) == sorted(join_runs.played(made).ids), made.seed
 
 
+def _lasting(made: Scenario) -> tuple[list[Action], list[Action]]:
+    """A scenario's subscriptions, each once and without PUBLISH, and its documents and advances."""
+    lasting = {}
+    for action in made.actions:
+        if action.subscription is not None:
+            one = replace(action.subscription, query=replace(action.subscription.query, publish=None))
+            lasting[one.id] = Action("register", one, to_text(one.query))
+    return list(lasting.values()), [action for action in made.actions if action.kind in ("publish", "advance")]
+
+
 @rounds(20, 300)
 def test_advances_lose_nothing(count: int) -> None:
     """An advance may be too early, but all that the documents give without advances is reported, under the same id."""
     for made, _ in _cases(count):
-        # What is published too early rightly changes the answers that depend on it.
-        lasting = {
-            each.subscription.id: replace(
-                each, text=to_text(query), subscription=replace(each.subscription, query=query)
-            )
-            for each in made.actions
-            if each.subscription is not None and (query := replace(each.subscription.query, publish=None))
-        }
-        rest = [each for each in made.actions if each.kind in ("publish", "advance")]
-        hurried = replace(made, actions=(*lasting.values(), *rest, END))
-        patient = replace(made, actions=(*lasting.values(), *(each for each in rest if each.messages), END))
+        # What is published too early rightly changes the answers that depend on it, so nothing publishes.
+        lasting, rest = _lasting(made)
+        hurried = replace(made, actions=(*lasting, *rest, END))
+        patient = replace(made, actions=(*lasting, *(each for each in rest if each.messages), END))
         assert set(join_runs.played(patient).ids) <= set(join_runs.played(hurried).ids), made.seed
 
 
@@ -167,3 +172,42 @@ def test_other_joins_are_unaffected(count: int) -> None:
         assert list(filter(None, mixed.late)) == list(filter(None, alone.late)), seed
         compared += bool(alone.ids) and len(mixed.ids) > len(alone.ids)
     assert compared > count // 5
+
+
+def _within_limits(made: Scenario, cost_limit: int, state_bytes: int) -> tuple[set[str], set[str]]:
+    """The ids of the absences that a broker with these limits reports, and the kinds of its dead letters."""
+    joins = JoinSettings(lateness=timedelta(days=100), state_bytes=state_bytes)
+    broker = Broker(BrokerSettings(joins=joins, limits=Limits(cost_limit=cost_limit), threads=1))
+    lasting, rest = _lasting(made)
+    rows = [
+        join_runs.subscribed(each.subscription, each.text)
+        for each in lasting
+        # NEXT rightly takes another partner if the first is refused.
+        if each.subscription is not None and all(one.kind != "NEXT" for one in each.subscription.query.operators)
+    ]
+    assert join_runs.register_many(broker, rows) == []
+    reports = [
+        broker.publish_many(map(join_runs.document, each.messages), together=made.together)
+        if each.messages
+        else broker.advance(join_runs.timestamp(each.time_us))
+        for each in (*rest, END)
+    ]
+    absences = {one.notification_id for report in reports for one in report if one.kind == "absence"}
+    return absences, {letter.kind for report in reports for letter in report.dead_letters}
+
+
+@rounds(20, 300)
+def test_limits_give_no_false_absence(count: int) -> None:
+    """Tight limits invent no absence, and withhold none without a dead letter."""
+    withheld: Counter[str] = Counter()
+    for made, told in _cases(count):
+        if not any(kind == "absence" for _, _, kind, _ in told.due):
+            continue
+        true, _ = _within_limits(made, 10**9, 10**9)
+        for limits in ((10**9, 4_000), (10**9, 12_000), (10**9, 40_000), (200, 10**9), (2_000, 10**9)):
+            found, letters = _within_limits(made, *limits)
+            assert found <= true, (made.seed, limits)
+            letters &= {"cost_limit", "state_limit"}
+            assert found == true or letters, (made.seed, limits)
+            withheld.update(letters if found != true else ())
+    assert set(withheld) == {"cost_limit", "state_limit"}
