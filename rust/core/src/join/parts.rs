@@ -94,6 +94,11 @@ impl Source {
         !self.left.is_empty() || !self.right.is_empty() || self.followers > 0 || !self.bounded.is_empty()
     }
 
+    /// Whether a result may hold its roots, which that of a total does not.
+    pub(super) fn shows_roots(&self) -> bool {
+        self.totals.is_empty() || self.may_pair() || !self.singles.is_empty() || !self.timed.is_empty()
+    }
+
     /// Whether a query that needs time to pass reads it.
     pub(super) fn needs_time(&self) -> bool {
         !self.timed.is_empty() || !self.totals.is_empty()

@@ -89,7 +89,7 @@ struct Wanted {
 #[derive(Debug, Default)]
 struct Found {
     nodes: Range<usize>,
-    first_text: usize,
+    texts: Range<usize>,
     measures: Range<usize>,
     wholes: Range<usize>,
 }
@@ -199,7 +199,7 @@ impl<'s> Search<'s> {
         if is_found {
             let (nodes, measures) = (nodes..lists.nodes.len(), measures..lists.measures.len());
             lists.wanted[at].found =
-                Some(Found { nodes, first_text: texts, measures, wholes: wholes..lists.wholes.len() });
+                Some(Found { nodes, texts: texts..lists.texts.len(), measures, wholes: wholes..lists.wholes.len() });
         } else {
             lists.nodes.truncate(nodes);
             lists.texts.truncate(texts);
@@ -256,7 +256,8 @@ impl<'s> Search<'s> {
                 }
                 if parent.is_none() {
                     self.charge(ROOT)?;
-                    if let Some(known) = &mut self.texts {
+                    let is_shown = population.parts().sources[definition.key.source].shows_roots();
+                    if let Some(known) = self.texts.as_mut().filter(|_| is_shown) {
                         let text = known.get(document, node, &mut self.lists.xml);
                         self.charge((text.xml.len() / COPIED_BYTES) as u64)?;
                         self.lists.texts.push(text);
@@ -389,7 +390,7 @@ impl<'s> Search<'s> {
             ranges.push((range, start));
         }
         values.sort_by_key(|witness| witness.operand);
-        let text = source[0].found.as_ref().and_then(|found| self.lists.texts.get(found.first_text + root)).cloned();
+        let text = source[0].found.as_ref().and_then(|found| self.lists.texts[found.texts.clone()].get(root)).cloned();
         UnitWitness { source: source[0].source, bindings, values, text }
     }
 }
