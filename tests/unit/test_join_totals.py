@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from itertools import accumulate
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -19,6 +21,11 @@ from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 START = datetime(2020, 5, 1, tzinfo=UTC)
 BLOCK = "/e[k->c][v->v]"
 END = 10**7
+AGGREGATES: dict[str, Callable[[list[Any]], Any]] = {
+    "count()": len,
+    "count(distinct v)": lambda values: len(set(values)),
+    "sum(v)": sum,
+}
 
 
 def at(second: float) -> datetime:
@@ -208,7 +215,7 @@ def test_a_document_behind_an_advance_counts_and_repeats_nothing(tmp_path: Path)
     assert crossings(*played(broker, [event(21), event(22), event(100)])) == [(22, "2")]
 
 
-@pytest.mark.parametrize("aggregate", ["count()", "count(distinct v)", "sum(v)"])
+@pytest.mark.parametrize("aggregate", list(AGGREGATES))
 def test_a_later_subscription_sees_only_later_documents(aggregate: str) -> None:
     query = total(f"{aggregate} >= 3", "1 min")
     values = iter(["1", "01", "1", "001", "0001", "01"])
@@ -297,7 +304,7 @@ def test_a_document_beyond_the_budget_is_left_out_of_the_costly_total_alone() ->
     assert letters == [("cost_limit", "total", "wide"), ("cost_limit", "total", "d2")]
 
 
-@pytest.mark.parametrize("aggregate", ["count()", "count(distinct v)", "sum(v)"])
+@pytest.mark.parametrize("aggregate", list(AGGREGATES))
 def test_many_windows_and_thresholds_share_one_series(aggregate: str) -> None:
     """Subscriptions come in three waves between disordered documents, and each is compared with its definition."""
     random, broker = Random(aggregate), watching("/x->a JOIN{a = b, 1 s} /y->b", lateness=8)
@@ -314,20 +321,46 @@ def test_many_windows_and_thresholds_share_one_series(aggregate: str) -> None:
             reports.append(broker.publish(event(*seen[-1], name=f"d{second}")))
     reports.append(broker.advance(at(END)))
     assert broker.stats()["join_state_series"] == 1
-    of = {"count()": len, "count(distinct v)": lambda values: len(set(values)), "sum(v)": sum}[aggregate]
+    of = AGGREGATES[aggregate]
     for number, (since, window, least) in enumerate(asked):
         expected = []
         for now in sorted({second for second, _ in seen[since:]}):
-            before, after = (of([v for s, v in seen[since:] if now - window <= s < end]) for end in (now, now + 1))  # type: ignore[operator]
+            before, after = (of([v for s, v in seen[since:] if now - window <= s < end]) for end in (now, now + 1))
             expected += [(now, str(after))] if before < least <= after else []
         assert crossings(*reports, of=f"s{number}") == expected
+
+
+@pytest.mark.parametrize("aggregate", list(AGGREGATES))
+def test_a_long_series_searches_only_the_windows_near_a_threshold(aggregate: str) -> None:
+    random, broker = Random(aggregate), Broker()
+    seconds = list(accumulate(random.choice([1, 1, 1, 2, 3]) + 60 * (n % 250 == 0) for n in range(700)))
+    values = [random.randrange(-150, 300) * (20 if n % 170 == 0 else 1) for n in range(700)]
+    highest = 50_000 if aggregate == "sum(v)" else 500
+    asked = [(400 * (n % 9 == 0), random.randrange(600), random.randrange(1, highest)) for n in range(150)]
+    reports = []
+    for start, end in ((0, 400), (400, 700)):
+        queries = [
+            (f"s{n}", total(f"{aggregate} >= {least}", f"{window} s")) for n, (_, window, least) in enumerate(asked)
+        ]
+        broker.register_many((*query, "xscl") for query, one in zip(queries, asked, strict=True) if one[0] == start)
+        reports.append(broker.publish_many(map(event, seconds[start:end], values[start:end])))
+        reports.append(broker.advance(at(seconds[end - 1] + 1)))
+    assert sum(map(len, reports)) > 50
+    for number, (since, window, least) in enumerate(asked):
+        expected = []
+        for now in range(since, 700):
+            own = values[max(since, bisect_left(seconds, seconds[now] - window)) : now + 1]
+            if AGGREGATES[aggregate](own) >= least > AGGREGATES[aggregate](own[:-1]):
+                expected.append((seconds[now], str(AGGREGATES[aggregate](own))))
+        assert crossings(*reports, of=f"s{number}") == expected
+    assert broker.stats()["join_threshold_searches"] < 700 * 30
 
 
 def test_windows_that_cannot_cross_are_not_looked_at() -> None:
     broker = watching(total("count() > 1000"))
     broker.register_many((f"s{n}", total(f"count() > {500 + n}", f"{n} s"), "xscl") for n in range(1, 500))
     assert crossings(*played(broker, [event(second) for second in range(200)])) == []
-    assert broker.stats()["join_threshold_searches"] == 200
+    assert broker.stats()["join_threshold_searches"] <= 200
 
 
 def test_blocks_that_differ_in_thresholds_have_their_own_series_and_a_warning() -> None:

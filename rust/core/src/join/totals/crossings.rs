@@ -5,6 +5,7 @@
 //! these bounds. The search ends at a node that has none, or whose windows all hold the same values.
 
 use super::amount::{Amount, Decimal};
+use super::outlook::{LONG_SERIES, Outlook};
 use super::step::Step;
 use crate::join::parts::QueryId;
 use std::ops::Range;
@@ -104,9 +105,43 @@ impl Thresholds {
         self.root().since.0
     }
 
-    /// Adds the conditions that a step crosses; gives the number of nodes that were visited.
-    pub(super) fn find(&self, step: &Step<'_>, crossed: &mut Vec<Crossed>) -> u64 {
-        self.search(self.root(), step, 0..step.series.len(), crossed)
+    /// Adds the conditions that a step crosses, in this version of the population. Gives the number of nodes that were
+    /// visited, and the series' new outlook if it needed one.
+    pub(super) fn find(&self, step: &Step<'_>, version: u64, crossed: &mut Vec<Crossed>) -> (u64, Option<Outlook>) {
+        let (all, root) = (0..step.series.len(), self.nodes.len() - 1);
+        let mut search = |nodes: &[u32]| -> u64 {
+            nodes.iter().map(|node| self.search(&self.nodes[*node as usize], step, all.clone(), crossed)).sum()
+        };
+        if all.len() < LONG_SERIES {
+            return (search(&[root as u32]), None);
+        }
+        let former = step.series.outlook.as_deref();
+        if let Some(outlook) = former.filter(|outlook| outlook.covers(step, version)) {
+            return (search(&outlook.nodes), None);
+        }
+        let mut outlook = Outlook::new(step, version, former);
+        let visited = self.look_ahead(root, step, &mut outlook);
+        outlook.adapt(visited);
+        if outlook.nodes.len() >= all.len() {
+            outlook.nodes = vec![root as u32];
+        }
+        (visited + search(&outlook.nodes), Some(outlook))
+    }
+
+    /// Adds the leaves below a node that can cross while an outlook holds; gives the number of nodes that were visited.
+    fn look_ahead(&self, number: usize, step: &Step<'_>, outlook: &mut Outlook) -> u64 {
+        let node = &self.nodes[number];
+        let start = |time: i64, window: i64| step.series.start(time.saturating_sub(window), 0..step.series.len());
+        let starts = start(step.time, node.windows.1)..start(outlook.until, node.windows.0);
+        let (low, high) = step.bounds(step.disputed(starts, node.since), false);
+        if self.between(node, (low - outlook.slack, high + outlook.slack)).is_empty() {
+            return 1;
+        }
+        let Some(children) = node.children else {
+            outlook.nodes.push(number as u32);
+            return 1;
+        };
+        1 + children.into_iter().map(|child| self.look_ahead(child, step, outlook)).sum::<u64>()
     }
 
     /// The conditions of a node that `before` does not satisfy, and `after` does.

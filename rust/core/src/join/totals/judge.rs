@@ -80,7 +80,9 @@ impl State {
         let entry = &self.totals.entries[id];
         let (step, mut crossed) = (Step::new(&entry.series, time, &moment.rows), Vec::new());
         let is_judged = self.shard.as_ref().is_none_or(|shard| shard.judges_total(&entry.key, time));
-        let searches = if is_judged { self.totals.grouping(id).thresholds.find(&step, &mut crossed) } else { 0 };
+        let thresholds = &self.totals.grouping(id).thresholds;
+        let (searches, outlook) =
+            if is_judged { thresholds.find(&step, self.totals.version, &mut crossed) } else { (0, None) };
         crossed.retain(|one| moment.reported.binary_search(&one.condition).is_err());
         let mut fired = Fired::default();
         if !crossed.is_empty() {
@@ -89,6 +91,9 @@ impl State {
             fired.failures = self.incomplete(population, id, time, &crossed);
         }
         self.totals.searches += searches;
+        if let Some(outlook) = outlook {
+            self.totals.entries[id].series.outlook = Some(Box::new(outlook));
+        }
         self.totals.close(id, time, moment, &crossed, is_final);
         fired
     }

@@ -58,7 +58,7 @@ pub struct Ledger {
     expiry: BTreeSet<(i64, SeriesId)>,
     hasher: RandomState,
     /// The version of the population that the groups are of.
-    version: u64,
+    pub(super) version: u64,
     bytes: usize,
     values: usize,
     /// How many ranges of windows were compared with thresholds.

@@ -12,6 +12,7 @@ mod groupings;
 mod judge;
 mod ledger;
 mod moment;
+mod outlook;
 mod results;
 mod rows;
 mod saved;

@@ -5,6 +5,7 @@
 
 use super::amount::{Amount, Decimal};
 use super::distinct::{Distinct, ValueKey};
+use super::outlook::Outlook;
 use super::sums::Sums;
 use crate::xscl::ast::Aggregate;
 use std::ops::Range;
@@ -54,11 +55,13 @@ pub(super) struct Series {
     /// value from that position on.
     stragglers: Vec<(u64, usize)>,
     column: Column,
+    /// Saves searches, and is not saved. It has fewer nodes than the series has values.
+    pub(super) outlook: Option<Box<Outlook>>,
 }
 
 impl Series {
     pub(super) fn new(aggregate: Aggregate) -> Series {
-        Series { stamps: Vec::new(), stragglers: Vec::new(), column: Column::new(aggregate) }
+        Series { stamps: Vec::new(), stragglers: Vec::new(), column: Column::new(aggregate), outlook: None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -109,9 +112,14 @@ impl Series {
             (Column::Numbers(sums), Value::Number(number)) => sums.push(number),
             _ => unreachable!("a value is read for the aggregate of its series"),
         }
+        if let Some(mut outlook) = self.outlook.take() {
+            outlook.slack = outlook.slack - self.movement_from(self.len() - 1);
+            self.outlook = Some(outlook);
+        }
     }
 
     pub(super) fn truncate(&mut self, length: usize) {
+        self.outlook = None;
         self.stamps.truncate(length);
         self.stragglers.iter_mut().for_each(|(_, end)| *end = length.min(*end));
         match &mut self.column {
@@ -154,6 +162,13 @@ impl Series {
             Column::Texts(texts) => Amount::of_count(texts.count_from(start)),
             Column::Numbers(sums) => sums.sum_from(start),
         }
+    }
+
+    /// At most how far the values from a position on move a total, up and down together.
+    pub(super) fn movement_from(&self, start: usize) -> Amount {
+        let Column::Numbers(sums) = &self.column else { return Amount::of_count(self.len() - start) };
+        let negative = sums.negative(start..self.len());
+        sums.sum_from(start) - negative - negative
     }
 
     /// What the series takes on the heap.

@@ -51,6 +51,14 @@ impl<'s> Step<'s> {
         Step { series, time, rows, versions, sums, last_positions }
     }
 
+    /// At most how far the rows move a total, up and down together.
+    pub(super) fn movement(&self) -> Amount {
+        match self.series.column() {
+            Column::Numbers(_) => self.sums.1 + self.sums.1 - self.sums.0,
+            _ => Amount::of_count(self.rows.len()),
+        }
+    }
+
     /// The positions that some subscriptions see and others do not, given where their longest and shortest windows
     /// start, and their smallest and largest versions. None of them sees an earlier position, and all see the later ones.
     pub(super) fn disputed(&self, starts: Range<usize>, since: (u64, u64)) -> Range<usize> {
