@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from sardonyx import Broker, Document, PublishReport
+from sardonyx import Broker, Document, Notification, PublishReport
 from sardonyx.model import to_microseconds
 from sardonyx.settings import BrokerSettings, JoinSettings, Limits
 
@@ -42,8 +42,8 @@ def total(having: str, window: str = "10 s") -> str:
 
 
 def watching(query: str, lateness: int = 0, cost_limit: int | None = None, **joins: Any) -> Broker:
-    limits = {} if cost_limit is None else {"limits": Limits(cost_limit=cost_limit)}
-    settings = BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=lateness), **joins), **limits)
+    limits = Limits() if cost_limit is None else Limits(cost_limit=cost_limit)
+    settings = BrokerSettings(joins=JoinSettings(lateness=timedelta(seconds=lateness), **joins), limits=limits)
     broker = Broker(settings)
     broker.register("total", query, language="xscl")
     return broker
@@ -238,7 +238,8 @@ def test_a_restored_state_goes_on_with_the_same_ids(tmp_path: Path) -> None:
     events = [event(second, f"{second % 5 - 1}.5", key="KL"[second % 2]) for second in range(30)]
     expected = [one for report in played(made(), events) for one in report]
     assert {one.subscription_id for one in expected} == {"total", "distinct", "count"}
-    broker, told = made(), []
+    broker = made()
+    told: list[Notification] = []
     for one in events:
         told += broker.publish(one)
         broker.save_state(tmp_path / "state")
