@@ -38,8 +38,6 @@ class Reader:
         self._checked_at = self._committed_at = 0.0
         self._at_end: set[int] = set()
         """The partitions whose last event was their end."""
-        self._reached_end: set[int] = set()
-        """The partitions that were read to their end since the cluster last answered a check."""
         self.is_caught_up = False
         """Whether the last `take` has shown that the cluster is there, and that no partition has a backlog."""
 
@@ -72,7 +70,7 @@ class Reader:
         positions = {each.partition: known.get(each.partition) for each in places}
         starts = clients.resume(consumer, name, positions, cluster=config)
         self._topic, self._checked_at = topic, time.monotonic()
-        self._at_end, self._reached_end = set(), set()
+        self._at_end = set()
         self._offsets, self._committed = {each.partition: each.offset for each in starts}, {}
         self.commit()  # fails before anything is read if the group is another application's
         consumer.assign(starts)
@@ -99,12 +97,10 @@ class Reader:
     def take(self) -> list[Received]:
         """The next committed records; none if none arrives soon."""
         self.is_caught_up = False
-        if time.monotonic() - self._checked_at > CHECK_SECONDS:
+        if is_checked := time.monotonic() - self._checked_at > CHECK_SECONDS:
             if self._connection.describe(self._name) != self._topic:
                 self.open(stored=dict([self.position]))
             self._checked_at = time.monotonic()
-            self.is_caught_up = self._reached_end.issuperset(self._offsets)
-            self._reached_end = set(self._at_end)
         assert self._consumer is not None
         records: list[Received] = []
         size, offsets = 0, {}
@@ -121,7 +117,8 @@ class Reader:
             offsets[partition] = offset + 1 if error is None else offset
             (self._at_end.discard if error is None else self._at_end.add)(partition)
         self._offsets |= offsets
-        self._reached_end.update(each for each in offsets if each in self._at_end or self._is_near_end(each))
+        if is_checked and len(records) < _RECORDS and size < _BYTES:
+            self.is_caught_up = all(each in self._at_end or self._is_near_end(each) for each in self._offsets)
         return records
 
     def _is_near_end(self, partition: int) -> bool:

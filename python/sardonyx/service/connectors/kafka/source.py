@@ -61,6 +61,7 @@ class TopicSource(KafkaLink):
         self._topic, self._group, self._skips_history_as = topic, group, skips_history_as
         self._saved: tuple[str, dict[int, int]] | None = None
         self._reader = Reader(self._connection, topic, group)
+        self._marks = context.marks
         self.other_streams = tuple(name.removeprefix(_FEEDS) for name in context.marks if name.startswith(_FEEDS))
 
     async def batches(self) -> AsyncGenerator[Batch, None]:
@@ -89,10 +90,10 @@ class TopicSource(KafkaLink):
     def _batch(self, records: Sequence[Received]) -> Batch:
         messages = [message_of(each, self._topic, self._stream, self._dated_streams) for each in records]
         named = {each.stream for each in messages if each.stream and is_storable(_FEEDS + each.stream)}
-        if new := sorted(named - {self._stream, *self.other_streams}) if self._stream else ():
-            new = new[: _MOST_STREAMS - len(self.other_streams)]
-            self.other_streams = (*self.other_streams, *new)
-        return Batch(messages, marks={_FEEDS + name: "" for name in new})
+        others = dict.fromkeys((*self.other_streams, *sorted(named - {self._stream}))) if self._stream else {}
+        self.other_streams = tuple(others)[:_MOST_STREAMS]
+        new = {_FEEDS + name for name in named.intersection(self.other_streams)} - self._marks.keys()
+        return Batch(messages, marks=dict.fromkeys(new, ""))
 
     async def _save_offsets(self) -> None:
         if (position := self._reader.position) != self._saved:
