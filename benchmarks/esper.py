@@ -32,7 +32,7 @@ def beside_esper(esper: Esper, operator: Operator, customers: int, rounds: int) 
     broker = broker_of(operator.text(f"[customer = '{name}']", window, least) for name, window, least in own)
     registering = time.perf_counter() - began
     passes = Passes(broker, events)
-    given = ({"customer": name, "window": window + 1, "least": least} for name, window, least in own)
+    given = ({"customer": name, "span": window + 1, "least": least} for name, window, least in own)
     deploying = esper.load(TYPES, (Statement(operator.epl, each) for each in given), events, passes.end_ms)
     rows = passes.run()[0].select(["subscription_id", "documents"]).to_pylist()
     found = Counter((int(row["subscription_id"]), tuple(row["documents"])) for row in rows)

@@ -74,7 +74,7 @@ class Operator:
     rows: Callable[[Random, int, float], _Rows]
     query: str
     epl: str
-    """With the parameters `customer`, `least`, and `window`, which is 1 ms longer. It selects the documents' ids."""
+    """With the parameters `customer`, `least`, and `span`, the window plus 1 ms. It selects the documents' ids."""
     windows_s: tuple[int, int]
     """The range of the windows of typical subscriptions."""
     thresholds: tuple[int, int]
@@ -121,7 +121,7 @@ def _out_of_reach(least: int) -> Callable[[Random], tuple[str, int, int]]:
 
 
 _ORDER = "every a=Purchase(customer=?:customer:string)"
-_WITHIN = "where timer:within(?:window:long msec)"
+_WITHIN = "where timer:within(?:span:long msec)"
 
 
 def _total(name: str, aggregate: str, crossing: str, thresholds: tuple[int, int], never: int) -> Operator:
@@ -130,7 +130,7 @@ def _total(name: str, aggregate: str, crossing: str, thresholds: tuple[int, int]
         name,
         _payments,
         f"/payment{{own}}[card->k]{variable} GROUP{{{{k, {{window}}}}}} HAVING {aggregate} >= {{least}}",
-        "select doc from Payment(customer=?:customer:string)#time(?:window:long msec) as p group by card"
+        "select doc from Payment(customer=?:customer:string)#time(?:span:long msec) as p group by card"
         f" having {crossing}",
         (30, 90),
         thresholds,
@@ -172,7 +172,7 @@ OPERATORS = [
         "NOT FOLLOWED BY",
         _orders,
         "/order{own}[id->a] NOT FOLLOWED BY{{a = b, {window}}} /ship[order->b]",
-        f"select a.doc from pattern [{_ORDER} -> (timer:interval(?:window:long msec) and not Shipment(id=a.id))]",
+        f"select a.doc from pattern [{_ORDER} -> (timer:interval(?:span:long msec) and not Shipment(id=a.id))]",
         (8, 20),
         (0, 0),
         _always_shipped,
