@@ -1,4 +1,4 @@
-"""Sessions that read the same documents share their parse and texts, and answer as each would alone."""
+"""Sessions that read the same documents share their parse and witnesses, and answer as each would alone."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def _broker(query: str, **settings) -> Broker:
     return broker
 
 
-def _in_step(brokers: list[Broker]):
-    arrived = Reception(JoinSettings()).receive(DOCUMENTS, NOON)
-    readers = [list(range(len(brokers)))] * len(DOCUMENTS)
+def _in_step(brokers: list[Broker], documents: list[Document] = DOCUMENTS):
+    arrived = Reception(JoinSettings()).receive(documents, NOON)
+    readers = [list(range(len(brokers)))] * len(documents)
     return join_in_step([(each._session, each.index) for each in brokers], readers, arrived, 2**30, 100)[1]
 
 
@@ -35,6 +35,23 @@ def test_a_document_is_parsed_once_for_all_readers():
     answers = _in_step(brokers)
     assert _core.parse_count() - before == len(DOCUMENTS)
     assert [len(each.notifications) for each in answers.values()] == [1, 2, 1]
+
+
+def test_readers_whose_patterns_differ_a_little_keep_their_own_witnesses():
+    queries = [
+        "/order[id > 5][id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+        "/order[id > 0][id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+        "/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[sku->b]",
+        "other/order[id->a] FOLLOWED BY{a = b, 1 h} /ship[id->b]",
+        "/order[id->a] FOLLOWED BY{a = b, 1 ms} /ship[id->b]",
+        WHOLE,
+    ]
+    brokers = [_broker(query) for query in queries]
+    assert [len(each.notifications) for each in _in_step(brokers).values()] == [0, 1, 0, 0, 0, 1]
+    changed = _broker(queries[0])
+    _in_step([changed], [Document("early", b"<order/>", None, NOON)])
+    changed.register("wider", queries[1], language="xscl")
+    assert [len(each.notifications) for each in _in_step([_broker(queries[0]), changed]).values()] == [0, 1]
 
 
 def test_each_reader_has_its_own_limits_and_pays_for_shared_texts():

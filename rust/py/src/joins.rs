@@ -450,7 +450,7 @@ impl JoinState {
             let taken = self.session.take_apart(&view.joins, index.document_limits(), &given, threads);
             (taken.messages, taken.unreadable)
         };
-        let (view, unreadable, outcome) = self.session.publish(index.subscriptions(), take_apart, how);
+        let (view, unreadable, outcome) = self.session.publish(|| index.subscriptions().view(), take_apart, how);
         add_unreadable(unreadable, &mut errors);
         Ok((view, outcome, errors))
     }

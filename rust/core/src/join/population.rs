@@ -3,6 +3,7 @@
 //! Whoever changes one changes a copy, which costs little because copies share what is equal, while others go on with
 //! the population that they began with.
 
+use super::alike::Fingerprint;
 use super::bounds::{Bound, BoundIndex, Dimension, Measures};
 use super::compile::{Blocks, Compiled, NO_PATH, Prepared, found, pair, single, total, total_readings};
 use super::conditions::Forms;
@@ -120,6 +121,7 @@ pub struct Population {
     crowds: Crowds,
     /// Subscriptions whose crowds are known only once their definitions have filters.
     added: Vec<SubscriptionId>,
+    pub(super) fingerprint: Fingerprint,
 }
 
 /// The filters as they were when a population was changed last.
@@ -173,6 +175,7 @@ impl Population {
             matcher: Arc::new(Inverted::new(Settings { cost_limit, ..Settings::default() })),
             crowds: Crowds::default(),
             added: Vec::new(),
+            fingerprint: Fingerprint::default(),
         }
     }
 
@@ -714,6 +717,7 @@ impl Population {
     /// If there are more different pattern nodes than one index can number.
     pub fn settle(&mut self) {
         self.is_changing = false;
+        self.fingerprint = Fingerprint::default();
         self.list_definitions();
         for subscription in std::mem::take(&mut self.added) {
             // It may have been replaced in the same change.

@@ -1,5 +1,6 @@
 //! Documents on their way through the joins of a broker: many threads take them apart, one after the other joins them.
 
+use super::alike::SharedWitnesses;
 use super::joins::Joins;
 use super::passing::{Passing, Pending, pass};
 use super::population::{Population, Worker};
@@ -7,7 +8,7 @@ use super::publish::{Message, Outcome, Wanted, publish};
 use super::saved::{Dropped, RestoreError, restore, save};
 use super::state::{Settings, State};
 use super::time::Clocks;
-use super::witnesses::{Published, RootTexts, Witnesses, witnesses_with};
+use super::witnesses::{Published, Witnesses, witnesses};
 use crate::document::{Document, DocumentError, Limits};
 use crate::matcher::{DocumentInput, process_documents};
 use crate::subscriptions::{Subscriptions, View};
@@ -78,6 +79,12 @@ impl<'a> TakenApart<'a> {
             }
             Err(reason) => self.unreadable.push((number, Unreadable::Timestamp(reason))),
         }
+    }
+}
+
+impl AsRef<Population> for View {
+    fn as_ref(&self) -> &Population {
+        &self.joins
     }
 }
 
@@ -162,18 +169,29 @@ impl Session {
         *self.figures.lock().unwrap_or_else(PoisonError::into_inner) = Figures::of(state);
     }
 
-    /// Stage 1 for a document whose tree is at hand; `texts` are those of this document.
+    /// Stage 1 for a document whose tree is at hand.
     pub fn extract(
         &self,
         population: &Population,
         worker: &mut Worker,
         document: &Document,
         stream: Option<&str>,
-        texts: &mut RootTexts,
     ) -> Extract {
         let published = Published { document, stream, is_derived: false };
-        let texts = (self.results || population.publishes()).then_some(texts);
-        let witnesses = witnesses_with(population, worker, published, texts).into_owned();
+        let witnesses = witnesses(population, worker, published, self.results || population.publishes()).into_owned();
+        Extract { time: self.clocks.read(document, stream, population.cost_limit()), witnesses }
+    }
+
+    /// The same for a document that other sessions read too; `shared` serves this document alone.
+    pub fn extract_shared(
+        &self,
+        population: &Population,
+        document: &Document,
+        stream: Option<&str>,
+        shared: &mut SharedWitnesses,
+    ) -> Extract {
+        let published = Published { document, stream, is_derived: false };
+        let witnesses = shared.of(population, published, self.results || population.publishes());
         Extract { time: self.clocks.read(document, stream, population.cost_limit()), witnesses }
     }
 
@@ -191,7 +209,7 @@ impl Session {
             limits,
             threads,
             || population.worker(),
-            |worker, document, stream| self.extract(population, worker, document, stream, &mut RootTexts::default()),
+            |worker, document, stream| self.extract(population, worker, document, stream),
             |worker| population.give_back(worker),
         );
         let mut taken = TakenApart::default();
@@ -199,24 +217,24 @@ impl Session {
         taken
     }
 
-    /// Both stages, with the subscriptions of one moment. `take_apart` does stage 1 with the `joins` of a view, and
-    /// whatever else it has to do with the same trees; the view is returned with what that gave.
-    pub fn publish<'a, T>(
+    /// Both stages, with the subscriptions of one moment, which `current` gives. `take_apart` does stage 1 with their
+    /// joins, and whatever else it has to do with the same trees; they are returned with what that gave.
+    pub fn publish<'a, V: AsRef<Population>, T>(
         &self,
-        subscriptions: &Subscriptions,
-        mut take_apart: impl FnMut(&View) -> (Vec<Message<'a>>, T),
+        current: impl Fn() -> V,
+        mut take_apart: impl FnMut(&V) -> (Vec<Message<'a>>, T),
         how: How,
-    ) -> (View, T, Outcome) {
-        let mut view = subscriptions.view();
+    ) -> (V, T, Outcome) {
+        let mut view = current();
         let (mut messages, mut rest) = take_apart(&view);
         let mut state = self.lock();
-        let latest = subscriptions.view();
-        if latest.joins.version() != view.joins.version() {
+        let latest = current();
+        if latest.as_ref().version() != view.as_ref().version() {
             // Somebody registered or removed joins meanwhile. Now the state waits, so it is not done in vain again.
             (messages, rest) = take_apart(&latest);
             view = latest;
         }
-        let outcome = self.join_all(&view.joins, &mut state, messages, how);
+        let outcome = self.join_all(view.as_ref(), &mut state, messages, how);
         (view, rest, outcome)
     }
 

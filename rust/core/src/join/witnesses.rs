@@ -63,7 +63,7 @@ pub struct RootText {
 
 /// The texts of the roots of one document. Each is written once, however many patterns and populations have the root.
 #[derive(Debug, Default)]
-pub struct RootTexts {
+pub(super) struct RootTexts {
     /// Most documents have a single root.
     first: Option<(NodeId, RootText)>,
     others: HashMap<NodeId, RootText, FixedState>,
@@ -130,7 +130,7 @@ impl UnitWitness<'_> {
 }
 
 /// What a document has for joins.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Witnesses<'d> {
     /// The tuples.
     pub tuples: Vec<UnitWitness<'d>>,
@@ -172,7 +172,7 @@ pub fn witnesses<'d>(
 
 /// As [`witnesses`], with the `texts` that other populations have found in the document. A text that is known costs as
 /// much as a new one, so that no answer depends on these others.
-pub fn witnesses_with<'d>(
+pub(super) fn witnesses_with<'d>(
     population: &Population,
     worker: &mut Worker,
     published: Published<'d>,

@@ -17,7 +17,6 @@ use sardonyx_core::document::{Document, Locator, Parsed, Source};
 use sardonyx_core::fields::{self, Record};
 use sardonyx_core::index::Snapshot;
 use sardonyx_core::join::session::{Extract, Session};
-use sardonyx_core::join::witnesses::RootTexts;
 use sardonyx_core::matcher::{DocumentInput, Failure, Matches, SizeLimit, process_documents, process_first_documents};
 use sardonyx_core::subscriptions::View;
 use sardonyx_core::transform;
@@ -305,9 +304,9 @@ impl Index {
                 if let Some(size_limit) = size_limit {
                     size_limit.add(size_of_answer(&matches, &transformed, transformations, stream));
                 }
-                let extract = joins.zip(joiner.as_mut()).map(|(session, own)| {
-                    session.extract(&view.joins, own, document, stream, &mut RootTexts::default())
-                });
+                let extract = joins
+                    .zip(joiner.as_mut())
+                    .map(|(session, own)| session.extract(&view.joins, own, document, stream));
                 (matches, transformed, wanted, record, extract)
             },
             |(worker, transformers, router, reader, joiner)| {

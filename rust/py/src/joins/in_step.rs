@@ -1,7 +1,8 @@
 //! Several join states that read the same documents, within one bound on what they make.
 //!
-//! A document is parsed once for all of its readers, and they share the text of each root, in their states too. Each
-//! reader pays for its witnesses as if it were alone, so its answers and its quotas do not depend on the others.
+//! A document is parsed once for all of its readers, and they share the text of each root, in their states too.
+//! Readers with the same patterns share all witnesses. Each reader pays as if it were alone, so its answers and its
+//! quotas do not depend on the others.
 
 use super::{Columns, JoinState, add_unreadable, outcome_dict, outcome_tables};
 use crate::arrivals::Arrivals;
@@ -14,36 +15,36 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use sardonyx_core::document::Parsed;
+use sardonyx_core::join::Population;
+use sardonyx_core::join::alike::SharedWitnesses;
 use sardonyx_core::join::publish::{Outcome, Wanted};
 use sardonyx_core::join::session::{Given, How, TakenApart, Unreadable};
-use sardonyx_core::join::witnesses::RootTexts;
 use sardonyx_core::matcher::{DocumentInput, process_document};
-use sardonyx_core::subscriptions;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Roughly the bytes of the notifications, with a copy of a result for each.
 fn size_of_notifications(outcome: &Outcome) -> usize {
     outcome.notifications.iter().map(|(_, own)| ROW_SIZE + own.result.as_deref().map_or(0, str::len)).sum()
 }
 
-/// Gives a document to one reader; `texts` are those that its earlier readers have written.
+/// Gives a document to one reader; `shared` has what its earlier readers have found.
 fn join_one(
     state: &JoinState,
     index: &Index,
     given: &Given<'_>,
-    texts: &mut RootTexts,
+    shared: &mut SharedWitnesses,
 ) -> (Vec<(u32, Unreadable)>, Outcome) {
-    let take_apart = |view: &subscriptions::View| {
-        let (mut worker, mut taken) = (view.joins.worker(), TakenApart::default());
+    let take_apart = |population: &Arc<Population>| {
         let extract = process_document(&given.input, index.document_limits(), |document| {
-            state.session.extract(&view.joins, &mut worker, document, given.input.stream, texts)
+            state.session.extract_shared(population, document, given.input.stream, shared)
         });
-        view.joins.give_back(worker);
-        taken.add(&view.joins, given, extract);
+        let mut taken = TakenApart::default();
+        taken.add(population, given, extract);
         (taken.messages, taken.unreadable)
     };
     let how = How { together: false, wanted: Wanted { counts_only: false, output_bytes: index.output_bytes() } };
-    let (_, unreadable, outcome) = state.session.publish(index.subscriptions(), take_apart, how);
+    let (_, unreadable, outcome) = state.session.publish(|| index.subscriptions().joins().snapshot(), take_apart, how);
     (unreadable, outcome)
 }
 
@@ -80,13 +81,13 @@ pub(crate) fn join_in_step<'py>(
                 _ => None,
             };
             let input = DocumentInput { parsed: given.input.parsed.or(tree.as_ref()), ..given.input };
-            let (mut texts, mut needs_follow_up) = (RootTexts::default(), false);
+            let (mut shared, mut needs_follow_up) = (SharedWitnesses::default(), false);
             for reader in own {
                 let (state, index) = (states[*reader].0.get(), states[*reader].1.get());
                 let (_, all, errors) = found
                     .entry(*reader)
                     .or_insert_with(|| (index.subscriptions().view(), Outcome::default(), ErrorTable::default()));
-                let (unreadable, outcome) = join_one(state, index, &Given { input, ..given }, &mut texts);
+                let (unreadable, outcome) = join_one(state, index, &Given { input, ..given }, &mut shared);
                 add_unreadable(unreadable, errors);
                 size += size_of_notifications(&outcome);
                 needs_follow_up |=

@@ -41,7 +41,7 @@ impl JoinState {
             }
             Err(failed) => (Vec::new(), Err(failed)),
         };
-        let (view, matched, outcome) = self.session.publish(index.subscriptions(), take_apart, how);
+        let (view, matched, outcome) = self.session.publish(|| index.subscriptions().view(), take_apart, how);
         let ((tables, unreadable), mut errors) = (matched?, ErrorTable::default());
         add_unreadable(unreadable, &mut errors);
         Ok(((view, outcome, errors), tables))
