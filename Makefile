@@ -72,9 +72,9 @@ $(VENV)/.installed: $(VENV)/.created $(VENV)/.profile-$(PROFILE) pyproject.toml 
 	$(call timed,installing Spark) $(PIP_INSTALL) 'sardonyx[spark,service]'
 	@touch $@
 
-# What tests and lints need besides. Sardonyx itself is there, so nothing is built again.
+# What tests and lints need besides. Sardonyx itself is there; pip compiles only Qpid Proton, which tests need no faster.
 $(VENV)/.developing: $(VENV)/.installed
-	$(call timed,installing tools) $(PIP_INSTALL) 'sardonyx[dev]'
+	$(call timed,installing tools) CFLAGS='-O0 -g0' $(PIP_INSTALL) 'sardonyx[dev]'
 	@touch $@
 
 $(VENV)/.measuring: $(VENV)/.developing
