@@ -32,6 +32,7 @@ CONDITIONS = (
     "{r} - {l} >= #", "{r} * 2 > {l} + #", "{l} != {r} and {r} > #", "{l} > # or {r} < #", "not({r} < {l})",
     "{l} >= # and {r} <= #", "# < {r}", "{r} != #", "{r} mod 2 = 1", "contains({l}, {r})", "{l} + {r} = #",
     "string-length(concat({l}, {r})) > #", "normalize-space({l}) != normalize-space({r})", "number({r})",
+    "{r} < {l} * #", "{r} >= {l} * #", "{r} > {l} - #",
 )  # fmt: skip
 """`{l}` and `{r}` stand for variables on the left and on the right, and `#` for a constant."""
 
