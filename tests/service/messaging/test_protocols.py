@@ -18,7 +18,7 @@ from tests.support.queues import Queue, mqtt_client, rabbitmq_channel
 
 pytestmark = pytest.mark.slow
 
-A, B = b"<a/>", b"<b/>"
+A, B, C = b"<a/>", b"<b/>", b"<c/>"
 
 
 @pytest.mark.parametrize("version", [5, "3.1.1"])
@@ -33,10 +33,11 @@ def test_mqtt_reads_a_retained_message_once_and_keeps_messages_while_the_service
             with mqtt_client(rabbitmq) as client:
                 client.publish(queue.name, B, qos=0)
                 client.publish(queue.name, B, qos=0)
-                await soon(lambda: len(documents(service)) == 3)
+                client.publish(queue.name, C, qos=1, retain=True)
+                await soon(lambda: len(documents(service)) == 4)
         await put(queue, B)
         async with following(tmp_path, queue.source(version=version)) as service:
-            assert await drained(service, queue) == [A, B, B, B]
+            assert await drained(service, queue) == [A, B, B, C, B]
 
     asyncio.run(run())
 

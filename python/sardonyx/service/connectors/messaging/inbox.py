@@ -73,7 +73,8 @@ class Inbox:
             self._probe_at = float("inf")
             link.round_trip().add_done_callback(partial(self._on_probe, self._arrived - len(self._waiting)))
         taken = [self._waiting.popleft() for _ in range(min(len(self._waiting), _BATCH_MESSAGES))]
-        self.is_caught_up = self._is_drained and not self._waiting and self._bytes < _BUFFER_BYTES
+        # A backlog may have formed since the probe's reply, while the last batch was being stored.
+        self.is_caught_up = self._is_drained and len(taken) < link.backlog_messages and self._bytes < _BUFFER_BYTES
         self._is_drained = False
         self._resize(-sum(len(each.message.payload or b"") for each in taken))
         return taken

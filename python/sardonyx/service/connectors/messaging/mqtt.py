@@ -96,6 +96,8 @@ class MqttLink(Link):
         super().__init__(address, client_id, settings)
         self._is_version_5 = settings.version != "3.1.1"
         self._packet_bytes = 2**28
+        self._skipped: deque[list[int]] = deque()
+        """For each unacknowledged delivery, the skipped packets after it: acknowledgements must keep their order."""
         self._client = client = _Client(
             CallbackAPIVersion.VERSION2,
             client_id,
@@ -143,7 +145,8 @@ class MqttLink(Link):
     def acknowledge(self, tags: Sequence[Any]) -> None:
         """Send a `PUBACK` for each message."""
         for packet_id in tags:
-            self._client.ack(packet_id, 1)
+            for each in (packet_id, *self._skipped.popleft()):
+                self._client.ack(each, 1)
 
     def round_trip(self) -> Reply:
         """A ping."""
@@ -181,10 +184,19 @@ class MqttLink(Link):
         self._answer("subscription")
 
     def _on_message(self, _client: Client, _data: Any, message: MQTTMessage) -> None:
+        if message.retain and not (self._is_version_5 or self.is_new_session or message.dup):
+            # Version 3.1.1 sends retained messages at every connection, although the session has had them.
+            if message.qos and self._skipped:
+                self._skipped[-1].append(message.mid)
+            else:
+                self._client.ack(message.mid, message.qos)
+            return
+        if message.qos:
+            self._skipped.append([])
         headers = dict(getattr(message.properties, "UserProperty", ()))
         message_id = headers.get("message-id")
         if message.retain and not message_id:
-            # A retained message is a copy, which version 3.1.1 sends at every connection.
+            # A retained message is a copy, which every new session gets.
             message_id = f"retained-{content_id(message.topic.encode() + bytes(1) + message.payload)}"
         tag, is_redelivered = message.mid if message.qos else None, True if message.dup else None  # Artemis omits DUP
         self._deliver(Delivery(bytes(message.payload), tag, is_redelivered, message_id, headers.get("document-id")))
